@@ -211,10 +211,25 @@ def _copy_lines(output: IO[bytes], on_line: Callable[[str], None]) -> None:
             on_line(line.decode(errors="replace").rstrip())
 
 
-def run_shell(option: str, command: str, environment: Mapping[str, str], timeout_s: float) -> str:
+def is_running_under(pid: int, program: str) -> bool:
+    """Return whether a process or one of its descendants has this name."""
+    with suppress(psutil.Error):
+        process = psutil.Process(pid)
+        return process.name() == program or any(is_running_under(child.pid, program) for child in process.children())
+    return False
+
+
+def run_shell(
+    option: str,
+    command: str,
+    environment: Mapping[str, str],
+    timeout_s: float,
+    on_wait: Callable[[int], None] | None = None,
+) -> str:
     """Run the shell command of an option and return its output. Raises `NotChecked` if it fails.
 
     A command that exits may leave processes running, such as a database that it has restarted.
+    `on_wait` is called repeatedly with the shell's PID while the command runs.
     """
     with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
         shell = subprocess.Popen(  # noqa: S603
@@ -235,6 +250,8 @@ def run_shell(option: str, command: str, environment: Mapping[str, str], timeout
                     break
                 if time.monotonic() > deadline_s:
                     raise NotChecked(f"{option} did not finish within {timeout_s:g} s (--timeout)")
+                if on_wait is not None:
+                    on_wait(shell.pid)
                 time.sleep(POLL_S)
         finally:
             if shell.returncode is None:

@@ -12,6 +12,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 from blumfeld.checks.crash import NotChecked
@@ -105,9 +106,10 @@ class Run:
     def shell(self, option: str, command: str) -> str:
         """Run the command of `--probe` or `--reset`, which does not pass through the proxy, and return its output."""
         environment, dependencies = self.broker.environment, self.service.dependencies
-        if dependencies is not None:
-            environment = dependencies.shell_environment(environment)
-        return run_shell(option, command, environment, self.service.timeout_s)
+        if dependencies is None:
+            return run_shell(option, command, environment, self.service.timeout_s)
+        on_wait = partial(dependencies.answer_pings, self.instances.values())
+        return run_shell(option, command, dependencies.shell_environment(environment), self.service.timeout_s, on_wait)
 
     def note(self, text: str) -> None:
         """Add a line to the timeline."""

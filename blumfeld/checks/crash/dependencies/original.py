@@ -7,7 +7,7 @@ also stops the user's own tools, so it is short, and `WriteWatch` covers the rem
 Invariants:
 - No statement commits the rename.
 - A waiting session alone never fails a run, because it may be a health check.
-- A session is ended only while it waits for the lock, and only if it may be the service's.
+- A session is ended only while it waits for the lock, and only if it may be from one of the user's commands.
 - The methods raise `psycopg.Error`.
 """
 
@@ -108,7 +108,7 @@ class ConnectionLock:
         return {pid for (pid,) in self._admin.execute(_WAITING, (self._database, self._names["prefix"]))}
 
     def answer_pings(self, is_pinging: Callable[[], bool]) -> None:
-        """End the sessions that have begun to wait while the service runs `pg_isready`.
+        """End the sessions that have begun to wait while the service, the probe or the reset runs `pg_isready`.
 
         That program takes the resulting error to mean that the server is ready, so the lock need not be released.
         """

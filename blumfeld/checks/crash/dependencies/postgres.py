@@ -40,6 +40,7 @@ LOCK_WAIT_S: Final = 600
 MAINTENANCE_DATABASE: Final = "postgres"
 PREFIX: Final = "blumfeld_crash_test_"
 COMMENT: Final = "Temporary copy made by blumfeld crash-test: "
+_READINESS_ADVICE: Final = "If a script only waits for the server, replace its psql -c 'select 1' with pg_isready"
 _CLIENT_SETTINGS: Final = ("user", "password", "passfile", "sslmode", "sslrootcert", "sslcert", "sslkey", "sslpassword")
 _SSL_MODES: Final = {"no-verify": "require", "verifyca": "verify-ca", "verifyfull": "verify-full"}
 """libpq's names for the modes of node-postgres and Npgsql."""
@@ -200,7 +201,7 @@ class Postgres:
         return self._lock.descriptors if self._lock else []
 
     def answer_pings(self, is_pinging: Callable[[], bool]) -> None:
-        """Let the service's `pg_isready` succeed while the original is locked."""
+        """Let `pg_isready` succeed while the original is locked."""
         with self._explaining("count the sessions"):
             if self._lock:
                 self._lock.answer_pings(is_pinging)
@@ -230,7 +231,7 @@ class Postgres:
         self._is_reached = True
         raise OriginalReached(
             f"the service connected to the original database {self._original} instead of its copy, and was "
-            f"killed before that session could run a statement. {self._advice()}"
+            f"killed before that session could run a statement. {self._advice()}. {_READINESS_ADVICE}"
         )
 
     def is_copy_delayed(self) -> bool:
@@ -245,7 +246,7 @@ class Postgres:
                 return (
                     f". A client tried to connect to the original database {self._original}, which was locked. "
                     f"Unless that was a health check, the service, --probe or --reset does not use the copy. "
-                    f"{self._advice()}"
+                    f"{self._advice()}. {_READINESS_ADVICE}"
                 )
         return ""
 

@@ -13,11 +13,13 @@ import time
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 from blumfeld.checks.crash import NotChecked
 from blumfeld.checks.crash.dependencies.addresses import Address, parse_address, require_local
 from blumfeld.checks.crash.dependencies.proxy import Proxy
+from blumfeld.checks.crash.processes import is_running_under
 
 if TYPE_CHECKING:
     from blumfeld.checks.crash.dependencies.http_endpoint import HttpEndpoint
@@ -131,15 +133,29 @@ class Dependencies:
         """The sockets that keep the originals locked."""
         return [descriptor for database in self._databases.values() for descriptor in database.lock_descriptors]
 
-    def guard_originals(self, instances: Collection[Processes], *, has_handled_input: bool) -> None:
-        """Raise `OriginalReached` if the service waits for a locked original. Unlock them after its first input."""
+    def answer_pings(self, instances: Collection[Processes], shell_pid: int | None = None) -> None:
+        """Let `pg_isready` succeed on a locked original, in the service or in the shell of `--probe` or `--reset`."""
 
+        def is_pinging(name: str) -> bool:
+            if any(instance.is_running("pg_isready") for instance in instances):
+                return True
+            is_shell_pinging = shell_pid is not None and is_running_under(shell_pid, "pg_isready")
+            # Ending a waiting session of the service would hide it, and its next attempt could find no lock.
+            return is_shell_pinging and not self._is_blocking(name, instances)
+
+        for name, database in self._databases.items():
+            database.answer_pings(partial(is_pinging, name))
+
+    def _is_blocking(self, name: str, instances: Collection[Processes]) -> bool:
         def list_peers() -> dict[object, tuple[str, int]]:
             return {own: peer for instance in instances for own, peer in instance.connections().items()}
 
-        for database in self._databases.values():
-            database.answer_pings(lambda: any(instance.is_running("pg_isready") for instance in instances))
-        blocking = [database.is_blocking(list_peers, self._ports[name]) for name, database in self._databases.items()]
+        return self._databases[name].is_blocking(list_peers, self._ports[name])
+
+    def guard_originals(self, instances: Collection[Processes], *, has_handled_input: bool) -> None:
+        """Raise `OriginalReached` if the service waits for a locked original. Unlock them after its first input."""
+        self.answer_pings(instances)
+        blocking = [self._is_blocking(name, instances) for name in self._databases]
         is_delayed = any(database.is_copy_delayed() for database in self._databases.values())
         if not any(blocking) and (is_delayed or (has_handled_input and not self.unused_copies())):
             for database in self._databases.values():

@@ -2,7 +2,7 @@
 
 Invariants:
 - A dead letter accounts only for the inputs that it mentions.
-- The only names that count are the usual ones of dead letter topics. A value such as `failed` needs an error too.
+- Only the usual names of dead letter topics excuse a missing effect. A value such as `failed` needs an error too.
 """
 
 from __future__ import annotations
@@ -19,6 +19,8 @@ from blumfeld.checks.crash.verdict.record import RunRecord
 
 _WORD: Final = re.compile(r"[A-Z]+(?![a-z])|[^\W\d_][^\W\d_A-Z]*")
 _DEAD_LETTER: Final = re.compile(r"dlqs?|dlts?|dead(letter(s|ed|queue|topic)?)?")
+_DEAD_LETTER_TOPIC: Final = re.compile(rf"{_DEAD_LETTER.pattern}|.*(dlq|deadletter).*|.*dlts?|dlt.*")
+_FAILURE_TOPIC: Final = re.compile(r"dead(?!line|lock)|error|exception|fail|invalid|park|poison|quarantin|reject")
 _FAILURE: Final = re.compile(
     rf"{_DEAD_LETTER.pattern}|invalid|parked|(error|exception|fail|poison|quarantin|reject)(e|ed|ing|ion|ure)?s?"
 )
@@ -31,7 +33,12 @@ def words(texts: Iterable[str]) -> set[str]:
 
 def is_dead_letter_topic(place: str) -> bool:
     """Return whether a topic has one of the usual names. `orders.dead` has, and `deadline-retry` has not."""
-    return is_topic(place) and any(map(_DEAD_LETTER.fullmatch, words([place])))
+    return is_topic(place) and any(map(_DEAD_LETTER_TOPIC.fullmatch, words([place])))
+
+
+def _may_be_dead_letter_topic(topic: str) -> bool:
+    """Return whether a name such as `orders-errors` leaves open whether a consumer must retry or only log a record."""
+    return bool(_FAILURE_TOPIC.search(topic.lower())) and not re.search("retry|retrie[sd]", topic.lower())
 
 
 class DeadLetters:
@@ -60,6 +67,8 @@ class DeadLetters:
                     self.possible |= dict.fromkeys(ownership.possibly_mentioned(content), cell.place)
                 if not evidence.is_earlier_state(cell, content):
                     self._mapping_for(difference, content).update(dict.fromkeys(mentioned, cell.place))
+                if self._is_retry(content) and not difference.clean and _may_be_dead_letter_topic(cell.place):
+                    self.possible |= dict.fromkeys(mentioned, cell.place)
             if cell.owner is None:
                 self.anonymous[cell.place] = max(nameless + len(difference.repeated) - len(difference.absent), 0)
 

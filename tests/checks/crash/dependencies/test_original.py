@@ -9,16 +9,19 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
+from types import SimpleNamespace
 from urllib.parse import urlsplit
 
 import psutil
 import psycopg
 import pytest
 
-from blumfeld.checks.crash import OriginalReached
+from blumfeld.checks.crash import NotChecked, OriginalReached
 from blumfeld.checks.crash.dependencies import postgres
 from blumfeld.checks.crash.dependencies.postgres import Postgres
+from blumfeld.checks.crash.dependencies.servers import Dependencies
 from blumfeld.checks.crash.processes import Instance
+from blumfeld.checks.crash.run import Run
 from tests.helpers.databases import PASSWORD, postgres_programs, sql
 from tests.helpers.waiting import wait_until
 
@@ -155,6 +158,46 @@ def test_pg_isready_of_the_service_succeeds_while_the_original_stays_locked(post
         assert (service.exit_code, waiting_count(postgres_server)) == (0, 1)
         copies.unlock()
         assert users_tool.result() == [1]
+
+
+@contextmanager
+def locked(url):
+    """Yield the dependencies of a run whose original is locked, and an instance that is killed before the unlock."""
+    with closing(Dependencies({"DB_URL": url}, {}, allows_remote=False)) as dependencies, ExitStack() as cleanup:
+        dependencies.add_postgres("DB_URL", ())
+        dependencies.open()
+        dependencies.reset()
+        instance = Instance()
+        cleanup.callback(instance.kill)
+        yield dependencies, instance
+
+
+def shell(dependencies, instances, command, timeout_s=15):
+    service = SimpleNamespace(dependencies=dependencies, timeout_s=timeout_s)
+    run = SimpleNamespace(service=service, broker=SimpleNamespace(environment=os.environ), instances=instances)
+    return Run.shell(run, "--probe", command)
+
+
+def test_pg_isready_of_a_shell_command_succeeds_but_its_write_waits(database_url):
+    ping = f"{postgres_programs()}/pg_isready --timeout=0 -d {database_url}"
+    with locked(database_url) as (dependencies, _):
+        shell(dependencies, {}, f"sh -c '{ping} && true' && exec {ping}")
+        with pytest.raises(NotChecked, match="did not finish"):
+            shell(dependencies, {}, f"{postgres_programs()}/psql {database_url} -c 'create table t ()'", 0.2)
+    assert sql(database_url, TABLES) == []
+
+
+def test_pg_isready_of_a_probe_does_not_hide_a_migration(postgres_server, database_url, monkeypatch):
+    monkeypatch.setattr(postgres, "MAX_LOGIN_S", -1)
+    ping = [postgres_programs() / "pg_isready", "--timeout=15", "-d", database_url]
+    with ExitStack() as cleanup, locked(database_url) as (dependencies, service):
+        service.start([f"{postgres_programs()}/psql", database_url, "-c", "create table t ()"], os.environ, print)
+        probe = cleanup.enter_context(subprocess.Popen(ping))
+        wait_until(lambda: waiting_count(postgres_server) == 2)
+        with pytest.raises(OriginalReached, match="replace its psql -c 'select 1' with pg_isready"):
+            dependencies.answer_pings([service], probe.pid)
+        assert "with pg_isready" in dependencies.describe_waiting()
+    assert sql(database_url, TABLES) == []
 
 
 def test_the_default_database_is_the_copy_if_the_user_has_the_name_of_the_original(postgres_server):

@@ -38,7 +38,7 @@ from tests.checks.crash.verdict.models import (
     states,
     totals,
 )
-from tests.checks.crash.verdict.variants import Variant
+from tests.checks.crash.verdict.variants import FAILURE_TOPICS, Variant
 
 
 def without(*indexes):
@@ -212,6 +212,11 @@ CASES = {
         retry("deadline-retry"),
         "explained lost",
     ),
+    "a logged dead letter in a topic without a separator": (invoices, without(5), retry("ordersdlq"), "explained"),
+    "an error topic that may only be logged": (invoices, without(5), retry("orders-errors"), "explained undecided"),
+    "a loss beside an error topic": (invoices, without(5, 6), retry("orders-errors"), "explained lost undecided"),
+    "a retry topic for errors": (invoices, without(5), retry("errors-retry"), "explained lost"),
+    "a topic for deadlines": (invoices, without(5), retry("deadlines"), "explained lost"),
     "a retry that still waits": (invoices, without(5), RETRY | {"backlog": RETRY["consumed"]}, "explained undecided"),
     "a retry that a later update overtakes": (states, [[*without(5)[0], 5]], RETRY, "explained unknown"),
     "a row that stays pending": (updates, without(5), {}, "lost"),
@@ -393,7 +398,11 @@ def test_a_variant_of_a_service_keeps_its_result(name):
     for seed in SEEDS[: len(SEEDS) // 4]:
         variant = Variant(random.Random(f"{name} {seed}"))
         bench, results = run_case(name, vary=variant)
-        assert results & {*KINDS} == expected & {*KINDS}, f"seed {seed}: {variant}"
+        consumed = {variant.names.get(("topic", topic)) for topic in CASES[name][2].get("consumed", ())}
+        if "lost" in expected and not consumed.isdisjoint(FAILURE_TOPICS):  # the service may only log such a topic
+            assert results == expected - {"lost"} | {"undecided"}, f"seed {seed}: {variant}"
+        else:
+            assert results & {*KINDS} == expected & {*KINDS}, f"seed {seed}: {variant}"
         is_clean = results <= {"explained"} and not bench.evidence.expectation.not_checked
         assert is_clean == (expected <= {"explained"}), f"seed {seed}: {variant}"
 
@@ -402,6 +411,11 @@ def test_a_variant_of_a_service_keeps_its_result(name):
     "topic", ["orders.dead", "ordersDLQ", "orders-DLT", "deadletter", "DeadLetters", "dead_letter_queue", "dlq2"]
 )
 def test_the_usual_names_of_dead_letter_topics(topic):
+    assert is_dead_letter_topic(topic)
+
+
+@pytest.mark.parametrize("topic", ["ordersdlq", "ORDERSDLT", "dlqorders", "dltorders", "ordersdeadletters"])
+def test_an_unambiguous_name_needs_no_separator(topic):
     assert is_dead_letter_topic(topic)
 
 

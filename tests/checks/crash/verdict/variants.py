@@ -9,8 +9,9 @@ from tests.checks.crash.verdict.models import NOW_S, effect
 
 # These names suggest a meaning that the fields and topics do not have.
 FIELD_NAMES = ["attempts", "retry", "worker", "epoch", "duration_ms", "failure", "dead", "count", "offset", "a", "b"]
-TOPIC_NAMES = ["deadline-retry", "failed", "errors", "parking", "invalid", "rejections", "undead", "retry", "plain"]
-DEAD_LETTER_TOPICS = {"orders.dead", "dead"}
+FAILURE_TOPICS = ["failed", "errors", "parking", "invalid", "rejections", "undead"]
+TOPIC_NAMES = ["deadline-retry", *FAILURE_TOPICS, "retry", "plain"]
+DEAD_LETTER_TOPICS = {"orders.dead", "dead", "ordersdlq", "orders-errors"}
 _NUMBER = re.compile(r"(?<![^|])-?[0-9]+(\.[0-9]+)?(?![^|])")
 
 
