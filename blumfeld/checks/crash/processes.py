@@ -22,6 +22,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from typing import IO, Final
 
 import psutil
@@ -211,11 +212,11 @@ def _copy_lines(output: IO[bytes], on_line: Callable[[str], None]) -> None:
             on_line(line.decode(errors="replace").rstrip())
 
 
-def is_running_under(pid: int, program: str) -> bool:
+def _is_running_under(pid: int, program: str) -> bool:
     """Return whether a process or one of its descendants has this name."""
     with suppress(psutil.Error):
         process = psutil.Process(pid)
-        return process.name() == program or any(is_running_under(child.pid, program) for child in process.children())
+        return process.name() == program or any(_is_running_under(child.pid, program) for child in process.children())
     return False
 
 
@@ -224,12 +225,12 @@ def run_shell(
     command: str,
     environment: Mapping[str, str],
     timeout_s: float,
-    on_wait: Callable[[int], None] | None = None,
+    on_wait: Callable[[Callable[[str], bool]], None] | None = None,
 ) -> str:
     """Run the shell command of an option and return its output. Raises `NotChecked` if it fails.
 
     A command that exits may leave processes running, such as a database that it has restarted.
-    `on_wait` is called repeatedly with the shell's PID while the command runs.
+    `on_wait` is called repeatedly with a function that returns whether the command is running a given program.
     """
     with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
         shell = subprocess.Popen(  # noqa: S603
@@ -251,7 +252,7 @@ def run_shell(
                 if time.monotonic() > deadline_s:
                     raise NotChecked(f"{option} did not finish within {timeout_s:g} s (--timeout)")
                 if on_wait is not None:
-                    on_wait(shell.pid)
+                    on_wait(partial(_is_running_under, shell.pid))
                 time.sleep(POLL_S)
         finally:
             if shell.returncode is None:

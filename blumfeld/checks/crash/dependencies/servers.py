@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 import time
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, Protocol
 from blumfeld.checks.crash import NotChecked
 from blumfeld.checks.crash.dependencies.addresses import Address, parse_address, require_local
 from blumfeld.checks.crash.dependencies.proxy import Proxy
-from blumfeld.checks.crash.processes import is_running_under
 
 if TYPE_CHECKING:
     from blumfeld.checks.crash.dependencies.http_endpoint import HttpEndpoint
@@ -133,15 +132,16 @@ class Dependencies:
         """The sockets that keep the originals locked."""
         return [descriptor for database in self._databases.values() for descriptor in database.lock_descriptors]
 
-    def answer_pings(self, instances: Collection[Processes], shell_pid: int | None = None) -> None:
+    def answer_pings(
+        self, instances: Collection[Processes], shell_runs: Callable[[str], bool] = lambda _: False
+    ) -> None:
         """Let `pg_isready` succeed on a locked original, in the service or in the shell of `--probe` or `--reset`."""
 
         def is_pinging(name: str) -> bool:
             if any(instance.is_running("pg_isready") for instance in instances):
                 return True
-            is_shell_pinging = shell_pid is not None and is_running_under(shell_pid, "pg_isready")
             # Ending a waiting session of the service would hide it, and its next attempt could find no lock.
-            return is_shell_pinging and not self._is_blocking(name, instances)
+            return shell_runs("pg_isready") and not self._is_blocking(name, instances)
 
         for name, database in self._databases.items():
             database.answer_pings(partial(is_pinging, name))

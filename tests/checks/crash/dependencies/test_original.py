@@ -192,10 +192,10 @@ def test_pg_isready_of_a_probe_does_not_hide_a_migration(postgres_server, databa
     ping = [postgres_programs() / "pg_isready", "--timeout=15", "-d", database_url]
     with ExitStack() as cleanup, locked(database_url) as (dependencies, service):
         service.start([f"{postgres_programs()}/psql", database_url, "-c", "create table t ()"], os.environ, print)
-        probe = cleanup.enter_context(subprocess.Popen(ping))
+        cleanup.enter_context(subprocess.Popen(ping))
         wait_until(lambda: waiting_count(postgres_server) == 2)
         with pytest.raises(OriginalReached, match="replace its psql -c 'select 1' with pg_isready"):
-            dependencies.answer_pings([service], probe.pid)
+            dependencies.answer_pings([service], lambda program: program == "pg_isready")
         assert "with pg_isready" in dependencies.describe_waiting()
     assert sql(database_url, TABLES) == []
 
