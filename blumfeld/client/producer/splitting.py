@@ -4,7 +4,8 @@ Records that the topic accepts as one batch are sent as one batch, so that they 
 are split, and each batch is sent after the previous one has been acknowledged, which keeps the records in order.
 
 The topic's size limit costs a request, so it is looked up only after a rejection, or if a rejection cannot be relied
-on. The limit only saves attempts: a client that may not describe the topic splits each rejected batch in two.
+on. The rejection of a batch that is known to fit has another cause, such as an injected fault, and is raised. A client
+that may not describe the topic splits each rejected batch in two.
 """
 
 from __future__ import annotations
@@ -30,6 +31,8 @@ LARGE_BYTES: Final = 1 << 20
 """The size above which the limit is looked up first. A broker closes the connection if a request is far too large."""
 RECORD_OVERHEAD_BYTES: Final = 64
 """The estimated overhead of a record, in addition to its key and value."""
+MAX_COMPRESSION_GROWTH: Final = 2
+"""A bound on the factor by which a codec enlarges a batch. The exact size depends on the broker's library."""
 
 
 class Delivery:
@@ -45,6 +48,7 @@ class Delivery:
         self._acks = acks
         self._codec = codec
         self._limit_bytes: int | None = None
+        self._is_recompressed = False
         self._has_looked_up_limit = False
 
     async def send(self, records: Sequence[Record]) -> list[int]:
@@ -64,16 +68,23 @@ class Delivery:
                 self._topic, self._partition, _as_batch(records), acks=self._acks, codec=self._codec
             )
             is_too_large = isinstance(outcome.error, RequestFailed) and outcome.error.code in TOO_LARGE
-            if len(records) == 1 or not (is_too_large and outcome.status is DeliveryStatus.REJECTED):
+            can_split = len(records) > 1 and is_too_large and outcome.status is DeliveryStatus.REJECTED
+            if not can_split or await self._is_known_to_fit(records):
                 _, base = outcome.partition_and_offset()
                 return list(range(base, base + len(records))) if base >= 0 else [-1] * len(records)
-            await self._look_up_limit(records)
             parts = max(2, self._count_parts(records))
         offsets: list[int] = []
         length = max(1, len(records) // parts)
         for start in range(0, len(records), length):
             offsets += await self._send(records[start : start + length])
         return offsets
+
+    async def _is_known_to_fit(self, records: Sequence[Record]) -> bool:
+        await self._look_up_limit(records)
+        size = self._batch_bytes(records)
+        if self._is_recompressed:
+            size = max(size, MAX_COMPRESSION_GROWTH * len(build_batch(_as_batch(records))))
+        return self._limit_bytes is not None and size <= self._limit_bytes
 
     def _count_parts(self, records: Sequence[Record]) -> int:
         """Return the least number of batches that the records need, or 1 if the limit is unknown."""
@@ -92,8 +103,10 @@ class Delivery:
         if self._has_looked_up_limit or not await self._cluster.supports(DescribeConfigsRequest, 1):
             return
         self._has_looked_up_limit = True
-        described = await Configs(self._cluster).describe_many(ConfigResourceType.TOPIC, [self._topic], LIMIT_CONFIGS)
+        names = (*LIMIT_CONFIGS, "compression.type")
+        described = await Configs(self._cluster).describe_many(ConfigResourceType.TOPIC, [self._topic], names)
         configs = described.get(self._topic, {})
+        self._is_recompressed = configs.get("compression.type") != "producer"
         limits = {name: int(value) for name in LIMIT_CONFIGS if (value := configs.get(name))}
         if not limits:
             return

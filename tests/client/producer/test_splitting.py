@@ -12,6 +12,7 @@ from blumfeld.client.errors import RequestFailed
 from blumfeld.client.producer.transactional import TransactionalProducer
 from blumfeld.client.producing import Message, Producer, records_of
 from blumfeld.protocol.batch import iterate_batches
+from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import build_batch
 from blumfeld.testing.simulation import World, simulated
@@ -136,3 +137,13 @@ async def test_a_single_large_record_gets_the_brokers_error(world: World, kind: 
     with pytest.raises(RequestFailed) as failure:
         await send(world, kind, [Message(bytes(500))])
     assert failure.value.code == ErrorCode.MESSAGE_TOO_LARGE
+
+
+@pytest.mark.parametrize(("codec", "stored"), [(Codec.GZIP, "uncompressed"), (Codec.NONE, "snappy")])
+@simulated(brokers=1)
+async def test_a_batch_that_outgrows_the_limit_on_the_broker_is_split(world: World, codec: Codec, stored: str) -> None:
+    messages = numbered(12, 50) if codec else [Message(bytes(range(n, n + 100))) for n in (0, 100)]
+    cluster, limit = client_of(world), len(build_batch(records_of(messages, 0))) - bool(codec)
+    await world.topic(TOPIC, config={"max.message.bytes": limit, "compression.type": stored})
+    await Producer(cluster).send(TOPIC, messages, now_ms=cluster.env.clock.time_ms(), codec=codec)
+    assert await count_batches(world) == 2

@@ -11,7 +11,7 @@ from kafka import KafkaConsumer, KafkaProducer
 from kafka.errors import KafkaError
 
 from blumfeld.control.client import ControlRefused
-from blumfeld.testing import Cluster
+from blumfeld.testing import Cluster, RequestFailed
 from blumfeld.testing.kafka import Kafka
 from tests.helpers.waiting import wait_until
 from tests.testing import by_http
@@ -299,3 +299,12 @@ def test_group_filter_spares_other_groups(kafka: Kafka, kafka_topic: str, kafka_
         assert fault.times == 0
         with pytest.raises(KafkaException, match="GROUP_AUTHORIZATION_FAILED"):
             commit(kafka_group)
+
+
+@pytest.mark.parametrize("compression", ["producer", "gzip"])
+def test_an_injected_size_error_is_raised_if_the_batch_fits(kafka: Kafka, compression: str) -> None:
+    topic = kafka.topic(config={"compression.type": compression})
+    fault = kafka.cluster.fault("produce", error="MESSAGE_TOO_LARGE", times=1, client_id="blumfeld-testing")
+    with fault, pytest.raises(RequestFailed, match="MESSAGE_TOO_LARGE"):
+        kafka.produce(topic, *ORDERS)
+    assert kafka.consume(topic) == []
