@@ -84,8 +84,8 @@ class BrokerHandle:
             from blumfeld.testing.faults.request_log import start_logging
 
             start_logging(self)
-        if self._has_restarted and self._cluster and self._cluster.isolation.is_shared:
-            self._cluster.isolation.record_creation_times(self)
+        if self._has_restarted and self._cluster and self._cluster.isolation_steps.is_shared:
+            self._cluster.isolation_steps.record_creation_times(self)
         broker_events.ready(self)
 
     @property

@@ -187,7 +187,7 @@ class Cluster:
         self._control_port: ClusterPort | None = None
         self._logs_requests = requests
         self._has_started = False
-        self.isolation = Isolation(self)
+        self.isolation_steps = Isolation(self)
 
     @real_files()
     def start(self) -> Cluster:
@@ -328,7 +328,7 @@ class Cluster:
             servers = self.bootstrap_servers
             prefixes = ("SCHEMA_REGISTRY_", "BLUMFELD_REGISTRY_")  # these are meant for the application's own registry
             environment = {name: value for name, value in os.environ.items() if not name.startswith(prefixes)}
-            environment["BLUMFELD_REGISTRY_KEEP_IDS"] = str(self.isolation.keeps_schema_ids)
+            environment["BLUMFELD_REGISTRY_KEEP_IDS"] = str(self.isolation_steps.keeps_schema_ids)
             process = RegistryProcess(HOST, 0, self._security(), environment, is_quiet=True)
             try:
                 process.start(servers)
@@ -596,7 +596,7 @@ class Cluster:
         It deletes the topics and subjects that were created in the block. Consumers that keep running read those topics
         from offset 0 in the next block, which first waits for them as `reset` does.
         """
-        return self.isolation.isolated()
+        return self.isolation_steps.isolated()
 
     def reset(self) -> None:
         """Delete all topics, groups, transactions, dynamic configs and quotas. Clients stay connected.
@@ -610,7 +610,7 @@ class Cluster:
         from blumfeld.launch.cluster_control.snapshots import reset
 
         reset(self._controls())
-        self.isolation.wait_for_consumers(after_reset=True)
+        self.isolation_steps.wait_for_consumers(after_reset=True)
         self._refresh_registry()
 
     def snapshot(self, name: str = "snapshot") -> str:
@@ -648,7 +648,7 @@ class Cluster:
         from blumfeld.launch.cluster_control.snapshots import restore
 
         restore(self._controls(), name)
-        self.isolation.wait_for_consumers(after_reset=True)
+        self.isolation_steps.wait_for_consumers(after_reset=True)
         self._refresh_registry()
 
     def _controls(self) -> list[Control]:

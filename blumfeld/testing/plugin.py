@@ -299,7 +299,7 @@ def _kafka_made_so(request: pytest.FixtureRequest) -> Iterator[Callable[[dict[st
         description = marks.cluster_key(arguments)
         if description not in clusters:
             created = Cluster(**{"requests": True, **arguments})
-            created.isolation.keeps_schema_ids = True  # before `start`, which may start the registry
+            created.isolation_steps.keeps_schema_ids = True  # before `start`, which may start the registry
             clusters[description] = stack.enter_context(created)
             request.config.stash[ISOLATION].register(description, clusters[description], request)
         return clusters[description]
@@ -369,7 +369,7 @@ def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> 
     if broker is None and request.config.option.blumfeld == BUILTIN:
         broker = short_names.fixture_value(request, "blumfeld_broker")
     if broker:
-        broker.isolation.start_brokers()
+        broker.isolation_steps.start_brokers()
     found: Kafka = request.getfixturevalue("_kafka_session") if _kafka_of_mark is None else _kafka_of_mark.kafka
     with request.config.stash[ISOLATION].using(found, broker or None):
         request.node.stash[USED] = found, broker or None

@@ -136,6 +136,11 @@ def test_invalid_use_before_the_start_fails_and_leaves_no_files(
     assert not list(tmp_path.iterdir())
 
 
+def test_a_subclass_can_have_its_own_isolation_attribute(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Cluster, "isolation", "read_committed", raising=False)
+    assert Cluster().isolation == "read_committed"  # type: ignore[attr-defined]
+
+
 def test_public_names_are_attributes_of_the_package() -> None:
     assert blumfeld.testing.Cluster is Cluster
     assert all(getattr(blumfeld.testing, name) for name in blumfeld.testing.__all__)

@@ -41,7 +41,7 @@ def attach(kafka: Kafka, cluster: Cluster | None) -> None:
 
 
 class Isolation:
-    """The steps between the tests that share a cluster, available as `Cluster.isolation`.
+    """The steps between the tests that share a cluster, available as `Cluster.isolation_steps`.
 
     Attributes:
         keeps_schema_ids: Whether the IDs of removed schemas still resolve. Set it before the registry starts.

@@ -1,8 +1,8 @@
-"""Decide when the steps of `Cluster.isolation` run for the clusters that pytest tests share.
+"""Decide when `Cluster.isolation_steps` run for the clusters that pytest tests share.
 
 A test owns what is created from before its first function-scoped fixture until after the teardown of the last one,
 except during the setup of a fixture with a wider scope. That is deleted if the test requests `kafka`. Consumers are
-evicted after the whole teardown, when those of narrower fixtures have closed, and the next test waits for them.
+evicted only before the next test that uses the cluster, so that a fixture can still commit at its teardown.
 
 Invariants:
 - A test causes no request until it requests one of the plugin's fixtures. It can do so at any time, so the periods that
@@ -108,14 +108,14 @@ class SharedClusters:
 
     def register(self, key: str, cluster: Cluster, request: pytest.FixtureRequest) -> None:
         """Share a cluster between tests, until the fixture of `request` is torn down."""
-        if cluster.isolation is not self._early:
+        if cluster.isolation_steps is not self._early:
             self._share(key, cluster, request.session)
             request.addfinalizer(lambda: self._clusters.pop(key, None))
 
     def _share(self, key: str, cluster: Cluster, session: pytest.Session) -> Isolation:
-        self._clusters[key] = cluster.isolation
-        cluster.isolation.share(needs_reset=any(marks.isolation(item) == marks.RESET for item in session.items))
-        return cluster.isolation
+        shared = self._clusters[key] = cluster.isolation_steps
+        shared.share(needs_reset=any(marks.isolation(item) == marks.RESET for item in session.items))
+        return shared
 
     def _clusters_of(self, item: pytest.Item) -> list[Isolation]:
         """Return the session's broker and the cluster of a test's mark, if they have been started."""
@@ -221,7 +221,7 @@ class SharedClusters:
             self._test.external = partial(Baseline(kafka).restore, kafka)
             yield
             return
-        isolation = cluster.isolation
+        isolation = cluster.isolation_steps
         isolation.use(kafka, keeps_existing=self._keeps_fixture_topics)
         if isolation in self._clusters.values():
             self._test.kafka = kafka
@@ -253,7 +253,7 @@ class SharedClusters:
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_teardown(self, item: pytest.Item) -> Generator[None, Any, None]:
-        """Evict the consumers that have outlived the test. A reset does that itself."""
+        """End the test. With `blumfeld_env`, evict now, because the next test can use the broker without `prepare`."""
         yield
         test, self._test = self._test, _Test()
         self._used = set(self._clusters.values())
@@ -262,7 +262,7 @@ class SharedClusters:
             self._unclaimed_periods_ms += test.owned_periods_ms
         for shared in self._used if test.is_prepared else ():
             shared.end_test()
-            if marks.isolation(item) != marks.RESET:
+            if shared is self._early and marks.isolation(item) != marks.RESET:
                 shared.evict_consumers()
 
     @pytest.hookimpl(hookwrapper=True)

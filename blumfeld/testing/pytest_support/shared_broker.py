@@ -142,7 +142,7 @@ class SharedBroker:
             if unknown := sorted(self.arguments.keys() - known.keys()):
                 raise ValueError(f"unknown name {unknown[0]}: expected a broker property, or one of {', '.join(known)}")
             cluster = Cluster(**{"requests": True, **self.arguments})
-        cluster.isolation.keeps_schema_ids = True  # before `start`, which may start the registry
+        cluster.isolation_steps.keeps_schema_ids = True  # before `start`, which may start the registry
         return cluster
 
     @contextmanager

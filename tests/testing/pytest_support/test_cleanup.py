@@ -11,6 +11,7 @@ from itertools import permutations
 
 import pytest
 import pytest_asyncio
+from confluent_kafka import Consumer
 
 from blumfeld.testing import Kafka
 
@@ -125,6 +126,24 @@ def test_without_kafka_nothing_is_deleted(kafka_broker, kafka_clients, run):
     kafka_broker.kafka.produce("kept", "x")
     kafka_broker.kafka.assert_produced("kept", times=run)
 
+@pytest.fixture(scope="class")
+def committing(kafka_bootstrap_servers):
+    settings = {"group.id": "shop", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+    consumer = Consumer({"bootstrap.servers": kafka_bootstrap_servers, **settings})
+    yield consumer
+    try:
+        consumer.commit(asynchronous=False)
+    finally:
+        consumer.close()
+
+class TestCommitAtTeardown:
+    def test_read(self, kafka, committing):
+        committing.subscribe(["kept", kafka.topic()])
+        assert committing.poll(30).value() == b"x"
+
+    def test_without_kafka(self):
+        pass
+
 @pytest.mark.kafka(keep_data=True)
 def test_outage_with_kept_data(service, kafka):
     kafka.cluster.stop()
@@ -144,7 +163,7 @@ def test_kill(kafka, run):
 def test_topics_and_schemas_belong_to_the_scope_that_created_them(tmp_path):
     options = ("-q", "-n1", "-W", "error::UserWarning", "-o", "asyncio_default_fixture_loop_scope=function")
     output = run(tmp_path, *options, test_suite=SUITE)
-    assert "31 passed, 1 skipped" in output
+    assert "33 passed, 1 skipped" in output
     (warning,) = [line for line in output.partition("Kafka warnings")[2].splitlines() if "::" in line]
     assert (
         "test_kill[1]: the broker restarted empty, so assertions no longer see the records of menu, prices." in warning
