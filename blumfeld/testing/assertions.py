@@ -32,6 +32,8 @@ if TYPE_CHECKING:
 
 MAX_SHOWN_RECORDS: Final = 10
 MAX_SHOWN_DIFFERENCES: Final = 20
+RECHECKS_PER_POLL: Final = 1000
+"""The average number of old records that a poll may compare again. More would starve a service in this process."""
 
 
 class _Search:
@@ -45,10 +47,11 @@ class _Search:
         self._watch = Watch(kafka, topic, read_committed=read_committed)
         self._undecided: list[tuple[Consumed, list[Difference]]] = []
         self._compared: dict[Consumed, list[Difference]] = {}
-        """The results for the new records of the current poll.
+        """The results of the current poll.
 
         The fresh read that confirms a poll reuses them, because a predicate may accept a record only the first time.
         """
+        self._recheck_budget = 0
         self.found: list[Consumed] = []
 
     @property
@@ -76,14 +79,18 @@ class _Search:
         poll(check, timeout_s, before_last=self._watch.rewind)
 
     def _compare_latest(self) -> int:
-        """Compare the records of the last read, and return the number of all matching records."""
+        """Compare the new records, and the old ones if their results can change. Return the number of all matches."""
         __tracebackhide__ = True
-        if self._watch.is_fresh:
+        records = self._watch.latest
+        if self._matcher.has_user_code:
+            self._recheck_budget += RECHECKS_PER_POLL
+        if self._watch.is_fresh or self._recheck_budget >= len(self._records):
+            records, self._recheck_budget = self._records, 0
             self.found, self._undecided = [], []
-        else:
-            for record in self._watch.latest:
+        if not self._watch.is_fresh:
+            for record in records:
                 self._compared[record] = self._matcher.differences(record)
-        self.found += self._select(self._watch.latest)
+        self.found += self._select(records)
         return len(self.found)
 
     def _select(self, records: Sequence[Consumed]) -> list[Consumed]:

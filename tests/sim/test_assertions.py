@@ -14,10 +14,12 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 import pytest
+from dirty_equals import FunctionCheck
 
 from blumfeld.client.admin.purge import purge_topic
 from blumfeld.client.consumer import consumer
 from blumfeld.testing import assertions
+from blumfeld.testing.helpers.matching.records import Matcher
 from tests.helpers.simulated_kafka import SimulatedKafka, simulated_kafka
 
 TOPIC = "orders"
@@ -235,12 +237,14 @@ def produce_at(client, pause, *values, **options):
     client.between_polls = lambda: client.pauses == pause and client.produce(TOPIC, *values, **options)
 
 
-def test_a_wait_compares_old_records_twice_and_the_awaited_one_once(client):
+@pytest.mark.parametrize(("limit", "calls"), [(3, 21), (2, 21), (1, 11)])
+def test_a_predicate_sees_old_records_as_often_as_the_limit_allows(client, monkeypatch, limit, calls):
+    monkeypatch.setattr(assertions, "RECHECKS_PER_POLL", limit)
     client.produce(TOPIC, "tea", "cake")
     produce_at(client, 20, "coffee")
     compared = Counter()
     client.assert_produced(TOPIC, lambda value: compared.update([value]) or value == b"coffee", timeout=50)
-    assert (client.pauses, compared) == (20, {b"tea": 2, b"cake": 2, b"coffee": 1})
+    assert (client.pauses, compared) == (20, {b"tea": calls, b"cake": calls, b"coffee": 1})
 
 
 @pytest.mark.parametrize("timeout", [0, 20])
@@ -251,11 +255,39 @@ def test_an_assertion_that_holds_at_once_compares_each_record_once(client, timeo
     assert compared == [b"tea", b"cake"]
 
 
-def test_a_predicate_that_changes_its_answer_is_asked_again_at_the_end(client):
-    client.produce(TOPIC, "tea")
-    client.assert_produced(TOPIC, lambda _: client.pauses > 2, timeout=5)
-    with pytest.raises(AssertionError, match="has one record"):
-        client.assert_not_produced(TOPIC, lambda _: client.pauses > 7, timeout=5)
+def test_a_wait_for_a_plain_value_compares_old_records_twice(client, monkeypatch):
+    client.produce(TOPIC, {"id": 1, "at": 1})
+    produce_at(client, 20, {"id": 2, "at": 2})
+    offsets, differences = [], Matcher.differences
+    monkeypatch.setattr(Matcher, "differences", lambda own, one: offsets.append(one.offset) or differences(own, one))
+    client.assert_produced(TOPIC, {"id": 2, "at": ...}, timeout=50)
+    assert offsets == [0, 1, 0]
+
+
+USER_CODE = {
+    "value": lambda accepts: {"value": accepts},
+    "nested": lambda accepts: {"value": {"ids": [accepts]}},
+    "key": lambda accepts: {"key": accepts},
+    "header": lambda accepts: {"headers": {"waiter": accepts}},
+    "matcher": lambda accepts: {"value": {"ids": FunctionCheck(accepts)}},
+    "negated": lambda accepts: {"value": {"ids": ~FunctionCheck(lambda ids: not accepts(ids))}},
+    "subclass": lambda accepts: {"value": {"ids": [type("Id", (int,), {"__eq__": lambda _, id_: accepts(id_)})()]}},
+}
+
+
+def test_user_code_that_accepts_an_old_record_at_one_poll_ends_the_wait(client):
+    client.produce(TOPIC, {"ids": [1]}, key="table 1", headers={"waiter": "Ada"})
+    for name, build in USER_CODE.items():
+        expected = build(lambda _: client.pauses == 2)
+        client.pauses = 0
+        client.assert_produced(TOPIC, **expected, times=1, timeout=5)
+        assert client.pauses == 2, name
+        with pytest.raises(AssertionError, match="has no record"):
+            client.assert_produced(TOPIC, **expected, times=1, quiet=5)
+        assert client.pauses == 3, name
+        client.pauses = 0
+        with pytest.raises(AssertionError, match="has one record"):
+            client.assert_not_produced(TOPIC, **expected, timeout=5)
 
 
 def test_a_compacted_record_does_not_count(client):
@@ -296,6 +328,7 @@ def test_a_wait_finds_a_topic_that_is_created_later(client):
 WAITS = {
     "assert_not_produced": lambda client: client.assert_not_produced(TOPIC, "soup", timeout=20),
     "assert_produced": lambda client: client.assert_produced(TOPIC, "soup", timeout=20),
+    "predicate": lambda client: client.assert_produced(TOPIC, lambda value: value == b"soup", timeout=20),
     "quiet": lambda client: client.assert_produced(TOPIC, "tea", times=1, quiet=20),
     "consume": lambda client: client.consume(TOPIC, count=3, timeout=20),
     "wait_until_consumed": lambda client: client.wait_until_consumed("billing", TOPIC, timeout=20),

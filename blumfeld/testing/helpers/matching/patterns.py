@@ -238,6 +238,13 @@ def walk(pattern: Any) -> Iterator[Any]:
         yield from walk(child)
 
 
+def is_user_code(pattern: Any) -> bool:
+    """Return whether a pattern is a predicate or a matcher, whose result for the same value can change."""
+    if isinstance(pattern, str | bytes | int | float):
+        return inspect.isfunction(type(pattern).__eq__)  # a matcher can be a subclass
+    return isinstance(pattern, Check) and pattern is not ANYTHING
+
+
 def predicate(function: Callable[[Any], object], path: str) -> Check:
     """Wrap a predicate. Raises TypeError for a coroutine function, whose result would always be true."""
     problem = f"{path}: expected a regular function, got the coroutine function {function!r}"

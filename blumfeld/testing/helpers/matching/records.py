@@ -33,6 +33,7 @@ from blumfeld.testing.helpers.matching.patterns import (
     OneOf,
     fitting,
     is_matcher,
+    is_user_code,
     predicate,
     to_pattern,
     walk,
@@ -68,6 +69,8 @@ class Matcher:
         self._key = _Part("key", key, serde, partial=partial, decodes=decode)
         self._headers = [(name, _Part(f"header {name}", item)) for name, item in arguments.header_pairs(headers)]
         self.format_record = RecordFormatter(serde)
+        parts = [self._value, self._key, *(part for _, part in self._headers)]
+        self.has_user_code = any(is_user_code(each) for part in parts for each in walk(part.pattern))
 
     def __str__(self) -> str:
         parts = [part for part in (self._value, self._key) if part.pattern is not ANYTHING]
