@@ -433,6 +433,7 @@ def test_a_missing_or_unreachable_registry_proves_nothing(client, plain):
     topic = send(client, AvroSerializer, ORDER, avro_order())
     assert_unproved(plain, topic, "requires a schema registry", {"id": "o-1"}, partial=True)
     plain.assert_not_produced(topic, lambda data: b"o-2" in data, timeout=0)
+    assert_unproved(plain, topic, "requires a schema registry", lambda order: order["id"] == "o-1", decode=True)
     plain.registry = f"{client.registry.url}/wrong/path"
     with pytest.raises(RegistryError, match="registry"):
         plain.assert_not_produced(topic, avro_order(), timeout=0)
