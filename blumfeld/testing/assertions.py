@@ -23,7 +23,7 @@ from blumfeld.testing.helpers.matching.differences import Difference, distance, 
 from blumfeld.testing.helpers.notices import AssertionWarning as AssertionWarning
 from blumfeld.testing.helpers.notices import warn
 from blumfeld.testing.helpers.polling import blocked_loop_hint, poll
-from blumfeld.testing.watching import Watch
+from blumfeld.testing.watching import watch_for_assertion
 
 if TYPE_CHECKING:
     from blumfeld.client.consumer.consumer import Consumed
@@ -33,7 +33,12 @@ if TYPE_CHECKING:
 MAX_SHOWN_RECORDS: Final = 10
 MAX_SHOWN_DIFFERENCES: Final = 20
 RECHECKS_PER_POLL: Final = 1000
-"""The average number of old records that a poll may compare again. More would starve a service in this process."""
+"""The average number of old records to which a poll applies user code again, while it watches for an unwanted record.
+
+More would starve a service in this process.
+"""
+RECHECKS_PER_POLL_OF_ARRIVAL: Final = 1
+"""The same while a poll waits for an expected record, where a late recheck cannot let a broken service pass."""
 
 
 class _Search:
@@ -44,7 +49,7 @@ class _Search:
         self._topic = topic
         self._matcher = matcher
         self._read_committed = read_committed
-        self._watch = Watch(kafka, topic, read_committed=read_committed)
+        self._watch = watch_for_assertion(kafka, topic, read_committed=read_committed)
         self._undecided: list[tuple[Consumed, list[Difference]]] = []
         self._compared: dict[Consumed, list[Difference]] = {}
         """The results of the current poll.
@@ -62,7 +67,7 @@ class _Search:
     def _missing_topic(self) -> RequestFailed | None:
         return self._watch.missing_topic
 
-    def wait(self, is_done: Callable[[int], bool], timeout_s: float) -> None:
+    def wait(self, is_done: Callable[[int], bool], timeout_s: float, rechecks_per_poll: int) -> None:
         """Wait until `is_done` accepts the number of matching records, or until the timeout. A fresh read ends both."""
         __tracebackhide__ = True
 
@@ -72,6 +77,8 @@ class _Search:
 
         def check() -> bool:
             __tracebackhide__ = True
+            if self._matcher.has_user_code:
+                self._recheck_budget += rechecks_per_poll
             is_met = self._watch.check(compare)
             self._compared.clear()
             return is_met
@@ -82,8 +89,6 @@ class _Search:
         """Compare the new records, and the old ones if their results can change. Return the number of all matches."""
         __tracebackhide__ = True
         records = self._watch.latest
-        if self._matcher.has_user_code:
-            self._recheck_budget += RECHECKS_PER_POLL
         if self._watch.is_fresh or self._recheck_budget >= len(self._records):
             records, self._recheck_budget = self._records, 0
             self.found, self._undecided = [], []
@@ -246,9 +251,9 @@ def assert_produced(
     """
     __tracebackhide__ = True  # pytest's traceback should end in the test
     search = _Search(kafka, topic, matcher, read_committed)
-    search.wait(lambda count: count >= (1 if times is None else times), timeout_s)
+    search.wait(lambda count: count >= (1 if times is None else times), timeout_s, RECHECKS_PER_POLL_OF_ARRIVAL)
     if quiet_s and len(search.found) == times:
-        search.wait(lambda count: count != times, quiet_s)
+        search.wait(lambda count: count != times, quiet_s, RECHECKS_PER_POLL)
     if times is not None:
         search.prove_count(times, needs_topic=False)  # a dead letter topic may be created only on first use
     elif not search.found:
@@ -264,7 +269,7 @@ def assert_not_produced(kafka: Kafka, topic: str, matcher: Matcher, *, timeout_s
     """
     __tracebackhide__ = True
     search = _Search(kafka, topic, matcher, read_committed)
-    search.wait(lambda count: count > 0, timeout_s)
+    search.wait(lambda count: count > 0, timeout_s, RECHECKS_PER_POLL)
     search.prove_count(0, needs_topic=True)
     search.warn_about_mistakes(has_watched=timeout_s > 0)
 

@@ -35,6 +35,7 @@ class Watch:
         kafka._read_topics.add(topic)
         self._kafka = kafka
         self._topic = topic
+        self._read_committed = read_committed
         self._cursor = Cursor(kafka._cluster, topic, partition, offset, read_committed=read_committed)
         self.records: list[Consumed] = []
         self.latest: list[Consumed] = []
@@ -49,7 +50,7 @@ class Watch:
         """Read the records that have arrived since the last read."""
         __tracebackhide__ = True
         try:
-            self.latest, self.is_fresh = self._kafka._run(self._kafka._with_topic(self._topic, self._cursor.read()))
+            self.latest, self.is_fresh = self._read_next()
             self.missing_topic = None
         except RequestFailed as error:
             if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
@@ -59,6 +60,10 @@ class Watch:
         if self.is_fresh:
             self.records = []
         self.records += self.latest
+
+    def _read_next(self) -> tuple[list[Consumed], bool]:
+        __tracebackhide__ = True
+        return self._kafka._run(self._kafka._with_topic(self._topic, self._cursor.read()))
 
     def check(self, condition: Callable[[], bool]) -> bool:
         """Read the new records and return whether `condition` holds. Only a fresh read can make the result true."""
@@ -70,3 +75,15 @@ class Watch:
         self.rewind()
         self.read()
         return condition()
+
+
+class _WatchThroughConsume(Watch):
+    def _read_next(self) -> tuple[list[Consumed], bool]:
+        __tracebackhide__ = True
+        return self._kafka.consume(self._topic, read_committed=self._read_committed), True
+
+
+def watch_for_assertion(kafka: Kafka, topic: str, *, read_committed: bool) -> Watch:
+    """Return a watch of the records that `kafka.consume` returns, also if a subclass filters or decrypts them."""
+    is_overridden = sum("consume" in vars(owner) for owner in (kafka, *type(kafka).__mro__)) > 1
+    return (_WatchThroughConsume if is_overridden else Watch)(kafka, topic, read_committed=read_committed)

@@ -237,14 +237,29 @@ def produce_at(client, pause, *values, **options):
     client.between_polls = lambda: client.pauses == pause and client.produce(TOPIC, *values, **options)
 
 
-@pytest.mark.parametrize(("limit", "calls"), [(3, 21), (2, 21), (1, 11)])
-def test_a_predicate_sees_old_records_as_often_as_the_limit_allows(client, monkeypatch, limit, calls):
-    monkeypatch.setattr(assertions, "RECHECKS_PER_POLL", limit)
+def test_a_wait_for_a_record_applies_a_predicate_to_one_old_record_per_poll(client):
     client.produce(TOPIC, "tea", "cake")
     produce_at(client, 20, "coffee")
     compared = Counter()
     client.assert_produced(TOPIC, lambda value: compared.update([value]) or value == b"coffee", timeout=50)
-    assert (client.pauses, compared) == (20, {b"tea": calls, b"cake": calls, b"coffee": 1})
+    assert (client.pauses, compared) == (20, {b"tea": 11, b"cake": 11, b"coffee": 1})
+
+
+def test_a_watch_for_an_unwanted_record_applies_a_predicate_at_every_poll(client):
+    client.produce(TOPIC, "cake", *["tea"] * 50)
+    with pytest.raises(AssertionError, match="has one record"):
+        client.assert_not_produced(TOPIC, lambda value: value == b"cake" and client.pauses == 2, timeout=5)
+    with pytest.raises(AssertionError, match="has 51 records"):
+        client.assert_produced(TOPIC, lambda value: value == b"cake" or client.pauses == 4, times=1, quiet=5)
+
+
+def test_assertions_read_through_the_consume_method_of_a_subclass(client, monkeypatch):
+    consume = client.consume
+    monkeypatch.setattr(SimulatedKafka, "consume", lambda _, topic, **options: consume(topic, **options)[1:])
+    client.produce(TOPIC, "tea")
+    produce_at(client, 2, "cake")
+    client.assert_produced(TOPIC, "cake", times=1, timeout=5)
+    client.assert_not_produced(TOPIC, "tea", timeout=2)
 
 
 @pytest.mark.parametrize("timeout", [0, 20])
