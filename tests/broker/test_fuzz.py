@@ -19,19 +19,19 @@ from tests.sim.fuzz.request_generator import RequestGenerator
 from tests.sim.fuzz.run import CASES, FuzzStats, cases, framed, fuzz, fuzz_controller
 from tests.sim.fuzz.security import fuzz_sasl, fuzz_tls
 
-FRAMES = 1_500
 CONTROLLER_FRAMES = 1_000
 HANDSHAKE_FRAMES = 500
 SEED = 1
 
 
 @pytest.mark.slow
-def test_broker_serves_valid_requests_after_each_mutated_frame(tmp_path: Path) -> None:
+@pytest.mark.parametrize("frames", [500, pytest.param(1_500, marks=pytest.mark.full)])
+def test_broker_serves_valid_requests_after_each_mutated_frame(tmp_path: Path, frames: int) -> None:
     if not Path("/proc/self/status").exists():
         pytest.skip("the memory of a process is read from /proc")
-    tally = fuzz(FRAMES, SEED, tmp_path / "data")
-    assert tally.sent == FRAMES
-    assert tally.reached * 2 >= FRAMES
+    tally = fuzz(frames, SEED, tmp_path / "data")
+    assert tally.sent == frames
+    assert tally.reached * 2 >= frames
     assert len(tally.mutations) == 12
 
 

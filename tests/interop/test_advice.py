@@ -4,7 +4,8 @@ A client's settings are a list of texts in its library's syntax, in which a late
 program per language reads a JSON list of jobs from each input line, runs them at once, and prints a list of results.
 A job with `keys` produces them and returns "written". Any other job joins a group and returns the first value it gets.
 
-All libraries share one test, so that they wait for their groups and their timeouts at the same time.
+The libraries share one test, so that they wait for their groups and their timeouts at the same time. Those for Go run
+only with `--full`, because compiling them costs more than the rest of the test.
 """
 
 import json
@@ -207,7 +208,9 @@ def prepare(cluster, topics):
     """Create the topic of each case, with the records that the case needs."""
     kafka = cluster.kafka
     name, value = REFERENCE_PARTITIONER.split("=")
-    reference = Producer({"bootstrap.servers": cluster.bootstrap_servers, "client.id": "reference", name: value})
+    # Without idempotence, this producer would have a finding of its own, which names a case's topic.
+    settings = {"client.id": "reference", "enable.idempotence": True, name: value}
+    reference = Producer({"bootstrap.servers": cluster.bootstrap_servers, **settings})
     for case, topic in topics.items():
         kafka.topic(topic, partitions=6 if case.finding == "mixed-partitioners" else 1)
     with kafka.transaction() as transaction:
@@ -269,10 +272,11 @@ def run_round(number, cluster, programs, threads, settings):
 
 @pytest.mark.interop
 @pytest.mark.slow
-def test_the_printed_fix_removes_each_finding():
+@pytest.mark.parametrize("languages", ["java node python", pytest.param("go", marks=pytest.mark.full)])
+def test_the_printed_fix_removes_each_finding(languages):
     programs, skipped, failures = {}, [], []
     with ThreadPoolExecutor(4) as threads, ExitStack() as stack:
-        for language in ("go", "java", "node", "python"):
+        for language in languages.split():
             try:
                 programs[language] = stack.enter_context(program(*command_of(language)))
             except pytest.skip.Exception as skip:

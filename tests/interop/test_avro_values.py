@@ -50,8 +50,9 @@ def agrees(ours, theirs):
     return ours == stored
 
 
-async def test_java_reads_generated_values_as_they_are_printed(java):
-    for seed in range(150):
+@pytest.mark.parametrize("seeds", [range(40), pytest.param(range(40, 150), marks=pytest.mark.full)], ids=str)
+async def test_java_reads_generated_values_as_they_are_printed(java, seeds):
+    for seed in seeds:
         generator = Generator(seed)
         schema = json.dumps(generator.schema)
         copier = Copier(schema)

@@ -10,7 +10,7 @@ import pytest
 from tests.interop.migration.guide import Guide
 from tests.interop.migration.load import Clients
 
-pytestmark = pytest.mark.java
+pytestmark = [pytest.mark.java, pytest.mark.full]
 
 INTERNAL = ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")
 
@@ -46,7 +46,6 @@ def test_single_node_migrates_to_apache_kafka_and_back(tmp_path: Path) -> None:
     migrate_and_return(tmp_path, 1, [("consumer", "consumer"), ("share", "share")])
 
 
-@pytest.mark.full
 @pytest.mark.timeout(1800)
 def test_three_nodes_migrate_with_groups_of_every_type(tmp_path: Path) -> None:
     members = [(name, name) for name in ("eager", "cooperative", "consumer", "share", "streams")]
