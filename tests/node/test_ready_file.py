@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from blumfeld.node.ready_file import PROGRESS_MARKER
 from tests.helpers.waiting import wait_until
 from tests.launch.brokers import failed_start_output, running
 
@@ -58,6 +59,6 @@ def test_broker_runs_and_stops_cleanly_with_broken_stdout(tmp_path: Path, stdout
         wait_until(ready.exists, "the broker is ready", processes=[broker])
         broker.terminate()
         assert broker.stderr is not None
-        assert broker.stderr.read() == ""
+        assert [line for line in broker.stderr if not line.startswith(PROGRESS_MARKER)] == []
     assert broker.returncode == 0
     assert (data / "1" / CLEAN_SHUTDOWN).exists()
