@@ -85,7 +85,6 @@ class Postgres:
     _tables: Tables
     _lock: ConnectionLock | None = None
     _watch: WriteWatch | None = None
-    _is_reached = False
 
     def __init__(self, variable: str, environment: Mapping[str, str], ignored_tables: Sequence[str] = ()) -> None:
         self._named, settings = parse_database(variable, environment)
@@ -191,7 +190,7 @@ class Postgres:
     def close(self) -> None:
         """Unlock the original, and drop the copies."""
         with self._cleanup, self._run_cleanup:
-            self.unlock()
+            self._unlock_after_run()
 
     # --- The original ---
 
@@ -228,7 +227,6 @@ class Postgres:
         if self._original == MAINTENANCE_DATABASE and set(list_ports().values()) == {proxy_port}:
             self.unlock()
             return False
-        self._is_reached = True
         raise OriginalReached(
             f"the service connected to the original database {self._original} instead of its copy, and was "
             f"killed before that session could run a statement. {self._advice()}. {_READINESS_ADVICE}"
@@ -251,16 +249,20 @@ class Postgres:
         return ""
 
     def unlock(self) -> None:
-        """Let clients connect to the original again. A service that waits for it must have been killed."""
+        """Let clients connect to the original again. The service must not be waiting for it."""
         if self._lock:
-            if self._is_reached:
-                with suppress(psycopg.Error):
-                    self._lock.cancel_statements()
             self._lock.release()
+
+    def _unlock_after_run(self) -> None:
+        """Cancel what a killed service, probe or reset has left waiting, such as DROP DATABASE, and then unlock."""
+        if self._lock:
+            with suppress(psycopg.Error):
+                self._lock.cancel_statements()
+        self.unlock()
 
     def require_unchanged(self, *, is_final: bool) -> None:
         """Unlock the original, and raise `OriginalReached` if it was written to. No service may be running."""
-        self.unlock()
+        self._unlock_after_run()
         if self._watch is None:
             return
         with self._explaining("check the original for writes"):

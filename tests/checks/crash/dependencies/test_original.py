@@ -219,6 +219,17 @@ def test_a_waiting_drop_of_the_original_is_cancelled(postgres_server, database_u
     assert sql(database_url, TABLES) == []
 
 
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_a_drop_that_still_waits_when_the_run_ends_is_cancelled(postgres_server, database_url, is_interrupted):
+    with ThreadPoolExecutor() as pool, opened(database_url) as (copies, _):
+        drop = pool.submit(sql, f"{postgres_server}/postgres", f"drop database {name_of(database_url)}")
+        wait_until(copies.describe_waiting)
+        if not is_interrupted:
+            copies.require_unchanged(is_final=False)
+    assert isinstance(drop.exception(), psycopg.errors.AdminShutdown)
+    assert sql(database_url, TABLES) == []
+
+
 @pytest.mark.parametrize("is_recreated", [False, True])
 def test_a_later_drop_of_the_original_is_noticed(postgres_server, database_url, is_recreated):
     with opened(database_url) as (copies, _):
