@@ -20,10 +20,12 @@ from blumfeld.checks.crash.verdict.record import RunRecord
 _WORD: Final = re.compile(r"[A-Z]+(?![a-z])|[^\W\d_][^\W\d_A-Z]*")
 _DEAD_LETTER: Final = re.compile(r"dlqs?|dlts?|dead(letter(s|ed|queue|topic)?)?")
 _DEAD_LETTER_TOPIC: Final = re.compile(rf"{_DEAD_LETTER.pattern}|.*(dlq|deadletter).*|.*dlts?|dlt.*")
-_FAILURE_TOPIC: Final = re.compile(r"dead(?!line|lock)|error|exception|fail|invalid|park|poison|quarantin|reject")
 _FAILURE: Final = re.compile(
     rf"{_DEAD_LETTER.pattern}|invalid|parked|(error|exception|fail|poison|quarantin|reject)(e|ed|ing|ion|ure)?s?"
 )
+_FAILURE_TOPIC: Final = re.compile(rf".*({_FAILURE.pattern})|parking(lot)?")
+_RETRY: Final = re.compile(r"retry|retrie[sd]|reprocess")
+_NO_MORE_RETRIES: Final = re.compile(r"exhaust|exceed|no[nt]?.?retr")
 
 
 def words(texts: Iterable[str]) -> set[str]:
@@ -38,7 +40,8 @@ def is_dead_letter_topic(place: str) -> bool:
 
 def _may_be_dead_letter_topic(topic: str) -> bool:
     """Return whether a name such as `orders-errors` leaves open whether a consumer must retry or only log a record."""
-    return bool(_FAILURE_TOPIC.search(topic.lower())) and not re.search("retry|retrie[sd]", topic.lower())
+    is_for_retries = _RETRY.search(topic.lower()) and not _NO_MORE_RETRIES.search(topic.lower())
+    return not is_for_retries and any(map(_FAILURE_TOPIC.fullmatch, words([topic])))
 
 
 class DeadLetters:

@@ -419,6 +419,19 @@ def test_an_unambiguous_name_needs_no_separator(topic):
     assert is_dead_letter_topic(topic)
 
 
+@pytest.mark.parametrize(
+    ("topics", "result"),
+    [
+        ("spark-jobs cache-invalidation failover errors-reprocess", "lost"),
+        ("ordersdead ordererrors parking-lot retries-exhausted-errors nonretryable-errors", "undecided"),
+    ],
+)
+def test_an_input_that_ends_in_a_consumed_topic(topics, result, monkeypatch):
+    for topic in topics.split():
+        monkeypatch.setitem(CASES, topic, (invoices, without(5), retry(topic), ""))
+        assert run_case(topic)[1] == {"explained", result}, topic
+
+
 @pytest.mark.parametrize("place", ["deadline-retry", "undead", "DEADLOCKS", "midltown", "failed", "(table dlq)"])
 def test_other_names_mean_nothing(place):
     assert not is_dead_letter_topic(place)
