@@ -529,6 +529,9 @@ class Kafka:
 
         return [decode_record(None, record, is_strict=True) for record in records]
 
+    _original_consume = consume
+    """Lets the assertions notice that a subclass or a patch has replaced `consume`."""
+
     def _wait_for_records(self, topic: str, watch: Watch, count: int, timeout: Seconds | None) -> list[Consumed]:
         __tracebackhide__ = True
         self._wait(

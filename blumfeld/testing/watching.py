@@ -85,5 +85,5 @@ class _WatchThroughConsume(Watch):
 
 def watch_for_assertion(kafka: Kafka, topic: str, *, read_committed: bool) -> Watch:
     """Return a watch of the records that `kafka.consume` returns, also if a subclass filters or decrypts them."""
-    is_overridden = sum("consume" in vars(owner) for owner in (kafka, *type(kafka).__mro__)) > 1
+    is_overridden = kafka.consume != kafka._original_consume
     return (_WatchThroughConsume if is_overridden else Watch)(kafka, topic, read_committed=read_committed)

@@ -2,7 +2,8 @@
 
 A test owns what is created from before its first function-scoped fixture until after the teardown of the last one,
 except during the setup of a fixture with a wider scope. That is deleted if the test requests `kafka`. Consumers are
-evicted only before the next test that uses the cluster, so that a fixture can still commit at its teardown.
+evicted only before the next test that uses the cluster, so that a fixture can still commit at its teardown. With
+`blumfeld_env` any test may use it, so they are evicted at once.
 
 Invariants:
 - A test causes no request until it requests one of the plugin's fixtures. It can do so at any time, so the periods that
