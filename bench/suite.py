@@ -1,8 +1,8 @@
 """Times a small pytest suite on Blumfeld and on Apache Kafka, from the command to its exit (Linux only).
 
 `sample_suite/` has 30 tests for confluent-kafka and 30 for kafka-python. They run on brokers that are already warm, and
-on brokers that start for the run. Apache Kafka has no initial rebalance delay, as under Testcontainers. Blumfeld has
-the fixtures' settings, once without that delay and once with its default.
+on brokers that start for the run. As under Testcontainers, Apache Kafka has no initial rebalance delay and one
+partition for offsets. Blumfeld has the `test` profile, once without that delay and once with its default.
 """
 
 from __future__ import annotations
@@ -46,6 +46,7 @@ def run_pytest(arguments: Sequence[str], running_broker: str = "") -> None:
 def make_broker(name: str, directory: Path) -> Peer:
     properties = {} if name == WITH_DELAY else {DELAY: "0"}
     if name == KafkaPeer.name:
+        properties["offsets.topic.num.partitions"] = "1"
         return KafkaPeer(directory, properties=properties, own_session=True)
     return BlumfeldPeer(directory, properties=properties, in_memory=True, profile="test")
 
