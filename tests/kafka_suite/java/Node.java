@@ -25,7 +25,7 @@ final class Node {
     private static final String HARNESS_LOGIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
         + " username=\"harness\" password=\"harness\" user_harness=\"harness\";";
     /** Controller ports that the harness has switched from plaintext to the harness's login. */
-    private static final Set<Integer> HARNESS_CONTROLLERS = ConcurrentHashMap.newKeySet();
+    static final Set<Integer> HARNESS_CONTROLLERS = ConcurrentHashMap.newKeySet();
 
     final SharedServer shared;
     final KafkaConfig config;
