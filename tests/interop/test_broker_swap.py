@@ -365,6 +365,7 @@ def transact_as_a_client(kafka: Kafka, topic: str) -> None:
         wait_for_markers(kafka, name)
 
 
+@pytest.mark.full
 def test_newer_metadata_version_is_rejected_until_the_suggested_downgrade_is_done(tmp_path: Path) -> None:
     jars, (port, controller_port) = require_java(), free_ports(2)
     properties = {

@@ -22,7 +22,7 @@ from blumfeld.testing import Cluster, Kafka, Message
 from tests.interop.java import java_command, require_java
 from tests.interop.kafka import ApacheKafka
 
-pytestmark = [pytest.mark.java, pytest.mark.slow]
+pytestmark = [pytest.mark.java, pytest.mark.slow, pytest.mark.full]
 
 PAGE = Path(__file__).parents[2] / "docs" / "guides" / "migration.md"
 MAIN = "org.apache.kafka.connect.mirror.MirrorMaker"
