@@ -32,7 +32,7 @@ from blumfeld.checks.crash import NotChecked
 assert sys.platform != "win32"
 
 MARKER_VARIABLE: Final = "BLUMFELD_CRASH_TEST_PROCESS"
-"""The variable that identifies the descendants of an instance, even if they have left its session."""
+"""The variable that identifies the descendants of a tree's first process, even if they have left its session."""
 MAX_LINE_BYTES: Final = 2_000
 MAX_OUTPUT_BYTES: Final = 16 << 20
 KILL_TIMEOUT_S: Final = 10.0
@@ -58,13 +58,13 @@ def _deferring_signals() -> Iterator[None]:
             signal.raise_signal(arrived)
 
 
-class Instance:
-    """One start of the service's command, with all the processes that it creates."""
+class ProcessTree:
+    """One start of a command, with all the processes that it creates."""
 
     _first: subprocess.Popen[bytes]
 
     def __init__(self, lock_descriptors: Sequence[int] = ()) -> None:
-        """Prepare an instance. If this process gets SIGKILL, `lock_descriptors` stay open until the guard has acted."""
+        """Prepare a tree. If this process gets SIGKILL, `lock_descriptors` stay open until the guard has acted."""
         self._lock_descriptors = lock_descriptors
         self._marker = os.urandom(8).hex()
         self._others_due_s: float | None = None
@@ -73,8 +73,17 @@ class Instance:
         self._cleanup = ExitStack()
 
     @_deferring_signals()
-    def start(self, words: Sequence[str], environment: Mapping[str, str], on_line: Callable[[str], None]) -> None:
-        """Start the command. Raises `NotChecked`. `kill` also works if Ctrl-C has interrupted this call."""
+    def launch(
+        self,
+        words: Sequence[str],
+        environment: Mapping[str, str],
+        read_output: Callable[[IO[bytes]], None],
+        cwd: str | None = None,
+    ) -> None:
+        """Start the command, and a thread that passes its standard output and error to `read_output`.
+
+        Raises OSError. `kill` also works if this call has failed, or if Ctrl-C has interrupted it.
+        """
         guard = subprocess.Popen(
             ["/bin/sh", "-c", "read group && { read line; kill -s KILL -- -$group; }"],
             stdin=subprocess.PIPE,
@@ -87,21 +96,19 @@ class Instance:
         self._cleanup.callback(guard.kill)
         assert guard.stdin is not None
         to_guard = guard.stdin.fileno()
-        try:
-            self._first = subprocess.Popen(  # noqa: S603  running the user's command is the purpose
-                words,
-                env={**environment, MARKER_VARIABLE: self._marker},
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.STDOUT,
-                start_new_session=True,
-                # The child reports its own ID, because this process could be killed before it learns that ID.
-                preexec_fn=lambda: os.write(to_guard, b"%d\n" % os.getpid()),
-            )
-        except OSError as error:
-            raise NotChecked(f"cannot start {words[0]}: {error.strerror}") from error
+        self._first = subprocess.Popen(  # noqa: S603  running the user's command is the purpose
+            words,
+            env={**environment, MARKER_VARIABLE: self._marker},
+            cwd=cwd,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            start_new_session=True,
+            # The child reports its own ID, because this process could be killed before it learns that ID.
+            preexec_fn=lambda: os.write(to_guard, b"%d\n" % os.getpid()),
+        )
         self._pid = self._first.pid
-        reader = threading.Thread(target=_copy_lines, args=(self._first.stdout, on_line), daemon=True)
+        reader = threading.Thread(target=read_output, args=(self._first.stdout,), daemon=True)
         reader.start()
         self._cleanup.callback(reader.join, 1.0)
 
@@ -110,30 +117,13 @@ class Instance:
         """The exit code of the first process, or None while it runs."""
         return self._first.poll()
 
-    def is_running(self, program: str) -> bool:
-        """Return whether one of the processes has this name."""
-        for process in self._scan():
-            with suppress(psutil.Error):
-                if process.name() == program:
-                    return True
-        return False
-
-    def connections(self) -> dict[object, tuple[str, int]]:
-        """Return the remote IP address and port of each open TCP connection, by a key that identifies it."""
-        found: dict[object, tuple[str, int]] = {}
-        for process in self._scan():
-            with suppress(psutil.Error, OSError):
-                sockets = (process.net_connections if psutil.version_info >= (6,) else process.connections)("tcp")
-                found |= {(s.laddr, s.raddr): s.raddr for s in sockets if s.status == psutil.CONN_ESTABLISHED}
-        return found
-
     def terminate(self, others_after_s: float) -> None:
         """Send SIGTERM to the first process.
 
         A wrapper may not forward the signal. `has_stopped` therefore sends it to the other processes once the first has
         exited, or after `others_after_s`.
         """
-        self._scan()  # some children can be recognized only while their parent runs
+        self.scan()  # some children can be recognized only while their parent runs
         self._first.terminate()
         self._others_due_s = time.monotonic() + others_after_s
 
@@ -142,23 +132,23 @@ class Instance:
         has_exited = self.exit_code is not None
         if self._others_due_s is not None and (has_exited or time.monotonic() > self._others_due_s):
             self._others_due_s = None
-            _signal([process for process in self._scan() if process.pid != self._pid], signal.SIGTERM)
+            _signal([process for process in self.scan() if process.pid != self._pid], signal.SIGTERM)
         # Callers poll this method, so it scans the machine's processes only once the known ones have exited.
-        return has_exited and not any(map(_is_alive, self._known)) and not self._scan()
+        return has_exited and not any(map(_is_alive, self._known)) and not self.scan()
 
     @_deferring_signals()
     def kill(self) -> None:
         """Kill all processes, and wait until they have exited."""
         deadline_s = time.monotonic() + KILL_TIMEOUT_S
-        while (found := self._scan()) and time.monotonic() < deadline_s:
+        while (found := self.scan()) and time.monotonic() < deadline_s:
             _signal(found, signal.SIGKILL)
             time.sleep(POLL_S)
         if self._pid is not None:
             self._first.poll()
         self._cleanup.close()
 
-    def _scan(self) -> list[psutil.Process]:
-        """Find, remember and return the instance's living processes."""
+    def scan(self) -> list[psutil.Process]:
+        """Find, remember and return the tree's living processes."""
         members = []
         others_by_parent = defaultdict(list)
         earliest_s = psutil.Process().create_time()
@@ -204,6 +194,34 @@ def _signal(processes: Sequence[psutil.Process], number: int) -> None:
     for process in processes:
         with suppress(psutil.Error):
             process.send_signal(number)
+
+
+class Instance(ProcessTree):
+    """One start of the service's command."""
+
+    def start(self, words: Sequence[str], environment: Mapping[str, str], on_line: Callable[[str], None]) -> None:
+        """Start the command. Raises `NotChecked`."""
+        try:
+            self.launch(words, environment, partial(_copy_lines, on_line=on_line))
+        except OSError as error:
+            raise NotChecked(f"cannot start {words[0]}: {error.strerror}") from error
+
+    def is_running(self, program: str) -> bool:
+        """Return whether one of the processes has this name."""
+        for process in self.scan():
+            with suppress(psutil.Error):
+                if process.name() == program:
+                    return True
+        return False
+
+    def connections(self) -> dict[object, tuple[str, int]]:
+        """Return the remote IP address and port of each open TCP connection, by a key that identifies it."""
+        found: dict[object, tuple[str, int]] = {}
+        for process in self.scan():
+            with suppress(psutil.Error, OSError):
+                sockets = (process.net_connections if psutil.version_info >= (6,) else process.connections)("tcp")
+                found |= {(s.laddr, s.raddr): s.raddr for s in sockets if s.status == psutil.CONN_ESTABLISHED}
+        return found
 
 
 def _copy_lines(output: IO[bytes], on_line: Callable[[str], None]) -> None:
