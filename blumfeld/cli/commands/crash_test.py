@@ -193,8 +193,8 @@ def command(
     from blumfeld.checks.crash.report import Report
     from blumfeld.checks.crash.report_directory import ReportDirectory
     from blumfeld.cli.common.option_values import parse_pair
-    from blumfeld.cli.kafka_tools.scripts import install_client_tools
     from blumfeld.cli.servers import crash_test_setup as setup
+    from blumfeld.launch.processes.client_tools import install_client_tools
 
     selected, accepted = _parse_scenarios(scenarios or (), "--scenario"), _parse_accepted(accept)
     setup.refuse_data_directories(options["settings"])

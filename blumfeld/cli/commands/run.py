@@ -25,12 +25,12 @@ from blumfeld.checks.chaos import run_chaos
 from blumfeld.cli.commands import up
 from blumfeld.cli.servers.temporary_broker import (
     UpProcess,
-    command_environment,
     open_control_port,
     show_seed_warnings,
     show_variable_warnings,
 )
 from blumfeld.env.platform import system
+from blumfeld.launch.processes.command_environment import command_environment
 
 SETTINGS_TAIL_LINES: Final = 200
 NOT_FOUND, SIGNALLED = 127, 128
@@ -106,8 +106,8 @@ def _run(
       blumfeld run --chaos -- go test ./...
       blumfeld run --user alice:secret -- blumfeld topics
     """
-    from blumfeld.cli.kafka_tools.scripts import install_client_tools
     from blumfeld.launch.processes.broker import StartFailed
+    from blumfeld.launch.processes.client_tools import install_client_tools
 
     forwarder = _SignalForwarder()
     with ExitStack() as cleanup:

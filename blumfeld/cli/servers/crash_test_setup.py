@@ -18,7 +18,6 @@ from blumfeld.cli.servers.crash_test_formats import SCHEMA_ID_FIELDS, FileRecord
 from blumfeld.cli.servers.startup_errors import report_startup_errors
 from blumfeld.cli.servers.temporary_broker import (
     UpProcess,
-    command_environment,
     open_control_port,
     show_variable_warnings,
 )
@@ -31,6 +30,7 @@ from blumfeld.control.client import Control
 from blumfeld.env.environment import Env
 from blumfeld.launch.container.mounted import mounted_data
 from blumfeld.launch.processes.broker import StartFailed
+from blumfeld.launch.processes.command_environment import command_environment
 from blumfeld.launch.settings.inputs import read_inputs
 from blumfeld.launch.settings.shared_variables import skip_invalid
 from blumfeld.launch.text_files import MAX_FILE_BYTES

@@ -1,4 +1,4 @@
-"""The broker that `run` and `crash-test` start for the user's command, and that command's variables."""
+"""The broker that `run` and `crash-test` start for the user's command."""
 
 from __future__ import annotations
 
@@ -9,23 +9,11 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from blumfeld.checks.audit import AUDIT_VARIABLE
-from blumfeld.checks.chaos import run_chaos
-from blumfeld.launch.healthcheck import READY_FILE
-from blumfeld.launch.processes.proxy_bypass import loopback_bypass
-from blumfeld.launch.processes.registry_environment import OWN_URL, with_registry
-
 if TYPE_CHECKING:
     from blumfeld.launch.processes.broker import BrokerProcess
     from blumfeld.node.ready_file import Ready
 
 START_TIMEOUT_S: Final = 90.0
-_OTHER_CLUSTER_VARIABLES: Final = (
-    *("BLUMFELD_COMMAND_CONFIG", "BLUMFELD_TOKEN", "BLUMFELD_CONTROL", "BLUMFELD_CLUSTER_CONTROL"),
-    *run_chaos.VARIABLES,
-    OWN_URL,
-    AUDIT_VARIABLE,
-)
 _INPUT_WARNINGS: Final = (" Seed topic", "Warning: --", "Warning: ACL rule ")
 _VARIABLE_WARNING: Final = "Warning: The test brokers "
 _CONTROL_PORT_VARIABLE: Final = "KAFKA_BLUMFELD_CONTROL_PORT"
@@ -126,22 +114,3 @@ def show_variable_warnings(log_file: str, shown: set[str]) -> None:
             if line.startswith(_VARIABLE_WARNING) and line not in shown:
                 shown.add(line)
                 click.echo(line, nl=False, err=True)
-
-
-def command_environment(ready: Ready, ready_file: str) -> dict[str, str]:
-    """Return the environment variables for the user's command.
-
-    They include the bootstrap servers, the paths of the client configuration files and the control port's URL.
-    """
-    variables = {name: value for name, value in os.environ.items() if name not in _OTHER_CLUSTER_VARIABLES}
-    variables |= {"KAFKA_BOOTSTRAP_SERVERS": ready.bootstrap_servers, READY_FILE: ready_file}
-    variables |= {f"BLUMFELD_CLIENT_{kind.upper()}": path for kind, path in ready.clients.items()}
-    if "java" in ready.clients:
-        variables |= loopback_bypass(variables)
-        variables["BLUMFELD_COMMAND_CONFIG"] = ready.clients["java"]
-    if ready.registry:
-        variables = with_registry(variables, ready.registry, ready.read_registry_credentials())
-        variables |= loopback_bypass(variables)
-    if ready.control:
-        variables["BLUMFELD_CONTROL"] = next(iter(ready.control.values()))
-    return variables

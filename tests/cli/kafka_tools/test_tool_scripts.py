@@ -7,8 +7,9 @@ import sys
 
 import pytest
 
+from blumfeld.cli.kafka_tools import TOOLS
 from blumfeld.cli.kafka_tools.common import _config_of_run
-from blumfeld.cli.kafka_tools.scripts import install_client_tools
+from blumfeld.launch.processes.client_tools import CLIENT_TOOLS, install_client_tools
 
 
 def test_script_passes_paths_and_arguments_with_spaces_unchanged(tmp_path, monkeypatch):
@@ -36,3 +37,8 @@ def test_credentials_apply_only_to_the_brokers_of_the_run(monkeypatch, servers, 
     monkeypatch.setenv("KAFKA_BOOTSTRAP_SERVERS", "127.0.0.1:9092,127.0.0.1:9095")
     monkeypatch.setenv("BLUMFELD_COMMAND_CONFIG", "client.properties")
     assert _config_of_run(servers) == config
+
+
+def test_each_client_tool_gets_a_script():
+    server_tools = {"kafka-server-start", "kafka-storage"}
+    assert set(CLIENT_TOOLS) == {name for name in TOOLS if name.startswith("kafka-")} - server_tools

@@ -9,10 +9,10 @@ from collections.abc import Mapping
 from typing import Final
 
 import blumfeld
-from blumfeld.cli.kafka_tools import TOOLS
 
-CLIENT_TOOLS: Final = tuple(
-    name for name in TOOLS if name.startswith("kafka-") and name not in ("kafka-server-start", "kafka-storage")
+CLIENT_TOOLS: Final = (
+    *("kafka-topics", "kafka-configs", "kafka-acls", "kafka-consumer-groups", "kafka-metadata-quorum", "kafka-cluster"),
+    *("kafka-broker-api-versions", "kafka-console-producer", "kafka-console-consumer", "kafka-get-offsets"),
 )
 _PYTHON: Final = "BLUMFELD_TOOL_PYTHON"
 """The variable that names the interpreter for batch files, whose encoding cannot represent every path."""
