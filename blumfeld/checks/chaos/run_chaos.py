@@ -25,8 +25,6 @@ from blumfeld.control.evidence.chaos_plan import ChaosPlan
 if TYPE_CHECKING:
     from blumfeld.checks.chaos.explanations import Analysis
 
-VARIABLES: Final = (chaos.SEED_VARIABLE, chaos.RUN_VARIABLE)
-"""The variables that the command must not inherit from an enclosing `blumfeld run --chaos`."""
 _NO_CAUSE: Final = (
     "No cause is named, because these faults may belong to tests that passed. Add --chaos-shrink to find the faults "
     "that the failure needs, or name each test with POST $BLUMFELD_CLUSTER_CONTROL/tests/start and /tests/end."

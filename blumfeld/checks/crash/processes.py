@@ -16,7 +16,7 @@ from typing import IO, Final
 import psutil
 
 from blumfeld.checks.crash import NotChecked
-from blumfeld.env.platform.posix_tree import POLL_S, ProcessTree
+from blumfeld.env.platform.posix_tree import POLL_S, ProcessTree, tcp_sockets
 
 assert sys.platform != "win32"
 
@@ -44,12 +44,8 @@ class Instance(ProcessTree):
 
     def connections(self) -> dict[object, tuple[str, int]]:
         """Return the remote IP address and port of each open TCP connection, by a key that identifies it."""
-        found: dict[object, tuple[str, int]] = {}
-        for process in self.scan():
-            with suppress(psutil.Error, OSError):
-                sockets = (process.net_connections if psutil.version_info >= (6,) else process.connections)("tcp")
-                found |= {(s.laddr, s.raddr): s.raddr for s in sockets if s.status == psutil.CONN_ESTABLISHED}
-        return found
+        sockets = [each for process in self.scan() for each in tcp_sockets(process)]
+        return {(each.laddr, each.raddr): each.raddr for each in sockets if each.status == psutil.CONN_ESTABLISHED}
 
 
 def _copy_lines(output: IO[bytes], on_line: Callable[[str], None]) -> None:

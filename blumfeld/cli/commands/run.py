@@ -129,7 +129,7 @@ def _run(
         show_variable_warnings(up_process.process.log_file, set())
         if ready.console:
             click.echo(f"console  {ready.console}", err=True)
-        environment = command_environment(ready, up_process.ready_file) | tools
+        environment = command_environment(ready, up_process.ready_file, os.environ) | tools
         control_url = ready.cluster_control or open_control_port(up_process, ready, cleanup)
         if control_url:
             environment["BLUMFELD_CLUSTER_CONTROL"] = control_url

@@ -136,7 +136,7 @@ def start_broker(
         except StartFailed as error:
             raise click.ClickException(str(error)) from error
         show_variable_warnings(process.process.log_file, shown)
-        environment = command_environment(ready, process.ready_file) | dict(tools)
+        environment = command_environment(ready, process.ready_file, os.environ) | dict(tools)
         environment["BLUMFELD_CLUSTER_CONTROL"] = open_control_port(process, ready, cleanup)
         path = ready.clients.get("java")
         access = build_client_security(read_client_config(path) if path else {}, path)

@@ -17,13 +17,14 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from typing import IO, Final
+from typing import IO, Any, Final
 
 import psutil
+
+from blumfeld.env.unpatched import real_time, sleep
 
 assert sys.platform != "win32"
 
@@ -111,6 +112,10 @@ class ProcessTree:
         """The exit code of the first process, or None while it runs."""
         return self._first.poll()
 
+    def local_ports(self) -> set[int]:
+        """Return the local ports of the TCP sockets of the tree's processes."""
+        return {each.laddr.port for process in self.scan() for each in tcp_sockets(process) if each.laddr}
+
     def terminate(self, others_after_s: float) -> None:
         """Send SIGTERM to the first process.
 
@@ -119,12 +124,12 @@ class ProcessTree:
         """
         self.scan()  # some children can be recognized only while their parent runs
         self._first.terminate()
-        self._others_due_s = time.monotonic() + others_after_s
+        self._others_due_s = real_time.monotonic() + others_after_s
 
     def has_stopped(self) -> bool:
         """Return whether all processes have exited."""
         has_exited = self.exit_code is not None
-        if self._others_due_s is not None and (has_exited or time.monotonic() > self._others_due_s):
+        if self._others_due_s is not None and (has_exited or real_time.monotonic() > self._others_due_s):
             self._others_due_s = None
             _signal([process for process in self.scan() if process.pid != self._pid], signal.SIGTERM)
         # Callers poll this method, so it scans the machine's processes only once the known ones have exited.
@@ -133,10 +138,10 @@ class ProcessTree:
     @_deferring_signals()
     def kill(self) -> None:
         """Kill all processes, and wait until they have exited."""
-        deadline_s = time.monotonic() + KILL_TIMEOUT_S
-        while (found := self.scan()) and time.monotonic() < deadline_s:
+        deadline_s = real_time.monotonic() + KILL_TIMEOUT_S
+        while (found := self.scan()) and real_time.monotonic() < deadline_s:
             _signal(found, signal.SIGKILL)
-            time.sleep(POLL_S)
+            sleep(POLL_S)
         if self._pid is not None:
             self._first.poll()
         self._cleanup.close()
@@ -174,6 +179,18 @@ class ProcessTree:
             return bool(process.environ().get(MARKER_VARIABLE) == self._marker)
         except (psutil.Error, OSError, SystemError):  # macOS raises the last for some processes
             return False
+
+
+def own_ports() -> set[int]:
+    """Return the local ports of this process's TCP sockets."""
+    return {each.laddr.port for each in tcp_sockets(psutil.Process()) if each.laddr}
+
+
+def tcp_sockets(process: psutil.Process) -> list[Any]:
+    """Return the TCP sockets of a process, or an empty list if they cannot be read."""
+    with suppress(psutil.Error, OSError):
+        return list((process.net_connections if psutil.version_info >= (6,) else process.connections)("tcp"))
+    return []
 
 
 def _is_alive(process: psutil.Process) -> bool:

@@ -137,11 +137,11 @@ def receive_socket(descriptor: int) -> socket:
 
 
 def suspend(child: Child) -> None:
-    from blumfeld.env.platform.windows_api import kernel32, ntdll
+    from blumfeld.env.platform.windows_api import ntdll
 
     if child not in _suspended:
         # A suspended child would not notice the end of its standard input, and would outlive this process.
-        _with_handle(child, lambda handle: kernel32.AssignProcessToJobObject(_job_ending_with_this_process(), handle))
+        add_to_job(child, _job_ending_with_this_process())
         if status := _with_handle(child, ntdll.NtSuspendProcess):
             raise OSError(f"Cannot suspend process {child.pid}: NTSTATUS {status & 0xFFFFFFFF:#x}")
         _suspended.add(child)
@@ -163,8 +163,20 @@ def _with_handle(child: Child, function: Callable[[int], int]) -> int:
         _winapi.CloseHandle(handle)
 
 
+def add_to_job(child: Child, job: int) -> None:
+    """Add a child process, and with it the processes that it starts later, to a job object."""
+    from blumfeld.env.platform.windows_api import kernel32
+
+    _with_handle(child, lambda handle: kernel32.AssignProcessToJobObject(job, handle))
+
+
 @cache
 def _job_ending_with_this_process() -> int:
+    return create_job()
+
+
+def create_job() -> int:
+    """Return the handle of a new job object. Closing the handle, or the end of this process, ends its processes."""
     import ctypes
 
     from blumfeld.env.platform.windows_api import JobLimits, kernel32

@@ -1,0 +1,75 @@
+"""Start and stop a command with all the processes that it creates, on Windows. `posix_tree.py` documents the methods.
+
+The processes are in a job object, which ends them when its handle is closed, also if this process is killed.
+"""
+
+from __future__ import annotations
+
+import sys
+
+assert sys.platform == "win32"
+
+import _winapi
+import shutil
+import subprocess
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from typing import IO
+
+from blumfeld.env.platform import windows
+
+
+class ProcessTree:
+    _first: subprocess.Popen[bytes]
+
+    def __init__(self) -> None:
+        self._cleanup = ExitStack()
+
+    def launch(
+        self,
+        words: Sequence[str],
+        environment: Mapping[str, str],
+        read_output: Callable[[IO[bytes]], None],
+        cwd: str | None = None,
+    ) -> None:
+        self._first = subprocess.Popen(  # noqa: S603  running the user's command is the purpose
+            # Windows searches the PATH of this process, and only for `.exe` files.
+            [shutil.which(words[0], path=environment.get("PATH")) or words[0], *words[1:]],
+            env=environment,
+            cwd=cwd,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            creationflags=subprocess.CREATE_NEW_PROCESS_GROUP,
+        )
+        reader = threading.Thread(target=read_output, args=(self._first.stdout,), daemon=True)
+        reader.start()
+        job = windows.create_job()
+        self._cleanup.callback(reader.join, 1.0)
+        self._cleanup.callback(self._first.wait)
+        self._cleanup.callback(_winapi.CloseHandle, job)
+        self._cleanup.callback(self._first.kill)
+        with suppress(OSError):  # it has already exited
+            windows.add_to_job(self._first, job)
+
+    @property
+    def exit_code(self) -> int | None:
+        return self._first.poll()
+
+    def local_ports(self) -> set[int]:
+        return set()
+
+    def terminate(self, others_after_s: float) -> None:
+        """Kill the processes, because Windows has no SIGTERM."""
+        self.kill()
+
+    def has_stopped(self) -> bool:
+        return self.exit_code is not None
+
+    def kill(self) -> None:
+        self._cleanup.close()
+
+
+def own_ports() -> set[int]:
+    return set()
