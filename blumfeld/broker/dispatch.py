@@ -70,13 +70,15 @@ def _no_mute(seconds: float) -> None:
 
 
 class ClientInformation:
-    """The client ID and software that a client reported in its ApiVersions request (KIP-511)."""
+    """The client ID and software that a client reported in its ApiVersions request (KIP-511), and how it left."""
 
-    __slots__ = ("client_id", "request_version", "software", "version")
+    __slots__ = ("client_id", "closed_by", "request_version", "software", "version")
 
     def __init__(self) -> None:
         self.client_id = self.software = self.version = ""
         self.request_version = -1
+        self.closed_by = ""
+        """The side that closed the connection first, "client" or "broker". It is empty while the connection is open."""
 
 
 class Peer:

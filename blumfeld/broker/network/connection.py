@@ -179,6 +179,7 @@ class Connection(asyncio.BufferedProtocol):
         """
         if self._state >= CLOSING:
             return False
+        self._record_close("client")
         self._send_buffer.flush()
         if not (self._arrived or self._replies or self._send_buffer.is_full):
             return False
@@ -186,6 +187,11 @@ class Connection(asyncio.BufferedProtocol):
         self._drop_metadata_behind_fetch()
         self._later(self._stop_waiting)
         return True
+
+    def _record_close(self, side: str) -> None:
+        peer = self.peer
+        if peer is not None and not peer.client_information.closed_by:
+            peer.client_information.closed_by = side
 
     def _drop_metadata_behind_fetch(self) -> None:
         """Drop all queued requests of a disconnected client if a fetch is waiting and a Metadata request is queued.
@@ -226,6 +232,7 @@ class Connection(asyncio.BufferedProtocol):
         # A client that closes with unread data, such as TLS session tickets, sends a reset instead of a half-close.
         appending = [reply for reply in self._replies if reply.survives_half_close and self._state < CLOSING]
         remaining = self._arrived if was_due or appending else []
+        self._record_close("client" if self._state < CLOSING else "broker")
         self._state = DISCONNECTED
         self._leave_poller()
         self._listener.remove_connection(self)

@@ -146,6 +146,11 @@ class Listener:
         return len(self._connections)
 
     @property
+    def last_connection_id(self) -> int:
+        """The ID of the newest connection. Every later connection gets a higher ID."""
+        return self._next_id
+
+    @property
     def peers(self) -> list[Peer]:
         """The peers of the open connections, in order of arrival."""
         return [connection.peer for connection in self._connections if connection.peer is not None]

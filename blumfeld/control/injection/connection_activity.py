@@ -6,7 +6,7 @@ The summary has a bounded size. The least recently used topics and groups are ev
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from blumfeld.protocol.keys import ApiKey
 
@@ -22,6 +22,19 @@ _PRODUCE_API: Final = ApiKey.PRODUCE.name
 _FETCH_APIS: Final = frozenset({ApiKey.FETCH.name, ApiKey.SHARE_FETCH.name})
 _ROUTINE_ERRORS: Final = frozenset({"MEMBER_ID_REQUIRED", "REBALANCE_IN_PROGRESS"})
 """Error codes that are a normal part of the group protocol and are therefore not recorded."""
+_RECONNECT_ERRORS: Final = frozenset(
+    {"NOT_COORDINATOR", "COORDINATOR_NOT_AVAILABLE", "REQUEST_TIMED_OUT", "NETWORK_EXCEPTION"}
+)
+"""Error codes after which a running client may close its connection and open another one."""
+
+
+class FetchPosition(NamedTuple):
+    """The last fetch of one partition on a connection."""
+
+    fetch: int
+    """The connection's count of fetches at that time."""
+    share_group: str | None = None
+    """The group of a ShareFetch request, for which the broker keeps the position."""
 
 
 @dataclass(slots=True)
@@ -54,6 +67,13 @@ class ConnectionActivity:
     """The time of the most recent quota throttle."""
     errors: dict[tuple[str, str], ErrorSummary] = field(default_factory=dict)
     """The errors received, by API name and error name."""
+    positions: dict[tuple[bytes, int], FetchPosition] = field(default_factory=dict)
+    """The partitions whose last fetch had a valid position, by topic ID and index, least recently fetched first."""
+    fetches: int = 0
+    is_delayed: bool = False
+    """Whether a request blocks the connection, for example because of a fault. Its client may time out."""
+    has_reconnect_error: bool = False
+    """Whether the last response had one of `_RECONNECT_ERRORS`."""
 
     def record_request(self, entry: RequestEntry, request: Any) -> None:
         """Record the arrival of a request."""
@@ -70,6 +90,7 @@ class ConnectionActivity:
 
     def record_response(self, entry: RequestEntry, throttled_ms: int) -> None:
         """Record the errors and throttle time of a response."""
+        self.has_reconnect_error = not _RECONNECT_ERRORS.isdisjoint(entry.errors)
         if throttled_ms:
             self.throttled_ms, self.throttled_at_ms = throttled_ms, entry.at_ms
         for error in entry.errors:

@@ -39,7 +39,7 @@ class FaultInjector(Middleware):
         if node.set_middleware is None:
             raise BadRequest(f"node {node.member.node_id} is a controller-only node and has no clients")
         self._set_middleware = node.set_middleware
-        self._purgatory = cast("Broker", node.member).purgatory
+        self._broker = cast("Broker", node.member)
         self._faults: dict[str, Fault] = {}
         self._log: RequestLog | None = None
         self.chaos: Chaos | None = None
@@ -58,7 +58,7 @@ class FaultInjector(Middleware):
         self._faults[fault.id] = fault
         self._update_middleware()
         if not fault.apis or ApiKey.FETCH in fault.apis:
-            self._purgatory.expire_matching(is_fetch)  # complete the waiting fetches, which would miss the fault
+            self._broker.purgatory.expire_matching(is_fetch)  # complete the waiting fetches, which would miss the fault
 
     def remove(self, fault_id: str) -> Fault | None:
         """Remove a request fault and return it, or None if the ID is unknown.
@@ -88,7 +88,7 @@ class FaultInjector(Middleware):
     def log(self, factory: type[RequestLog]) -> RequestLog:
         """Return the request log. The first call starts request logging."""
         if self._log is None:
-            self._log = factory()
+            self._log = factory(self._broker)
             self._update_middleware()
         return self._log
 
@@ -132,9 +132,7 @@ class FaultInjector(Middleware):
                     if chaos is None
                     else chaos.handle(handler, broker, context, request)
                 )
-            return (
-                response if log is None or entry is None else log.record_response(entry, response, context.api_version)
-            )
+            return response if log is None or entry is None else log.record_response(entry, context, request, response)
 
         return handle
 

@@ -9,6 +9,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from blumfeld.broker.context import OrderedResponse
+from blumfeld.control.injection.client_tracker import ClientTracker
 from blumfeld.control.injection.connection_activity import ConnectionActivity
 from blumfeld.control.injection.error_injection import errors_in
 from blumfeld.protocol.frame import EncodedResponse
@@ -16,8 +17,9 @@ from blumfeld.protocol.keys import response_class
 from blumfeld.protocol.schema import Request, Response
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Context
+    from blumfeld.broker.context import Broker, Context
     from blumfeld.broker.dispatch import ClientInformation, Peer
+    from blumfeld.control.injection.client_tracker import Observer
     from blumfeld.control.injection.fault import PartitionRef
     from blumfeld.env.clock import Clock
     from blumfeld.protocol.keys import ApiKey
@@ -87,7 +89,8 @@ class RequestEntry:
 class RequestLog:
     """The most recent client requests of one broker."""
 
-    def __init__(self) -> None:
+    def __init__(self, broker: Broker) -> None:
+        self.tracker = ClientTracker(broker)
         self.entries: deque[RequestEntry] = deque(maxlen=MAX_ENTRIES)
         self.connections: dict[tuple[str, int], tuple[ClientIdentity, ConnectionActivity]] = {}
         """Each connection's identity and activity by (listener, connection ID), least recently active first."""
@@ -135,23 +138,29 @@ class RequestLog:
             self.lowest_session_timeout_ms = min(timeout_ms, self.lowest_session_timeout_ms or timeout_ms)
         return entry
 
-    def record_response(self, entry: RequestEntry, response: Any, version: int) -> Any:
+    def record_response(self, entry: RequestEntry, context: Context, request: Request, response: Any) -> Any:
         """Record a request's outcome in its log entry once the response is ready.
 
         Return the response. If the response is still pending, return an awaitable that yields it.
         """
+        observe = self.tracker.on_request(context, request, entry.activity, response)
         if not isinstance(response, Awaitable):
-            self._end(entry, response, version)
+            self._end(entry, response, context.api_version, observe)
             return response
-        later = self._record_when_ready(entry, response, version)
+        later = self._record_when_ready(entry, response, context.api_version, observe)
         return OrderedResponse(later) if isinstance(response, OrderedResponse) else later
 
-    async def _record_when_ready(self, entry: RequestEntry, pending: Awaitable[Any], version: int) -> Any:
+    async def _record_when_ready(
+        self, entry: RequestEntry, pending: Awaitable[Any], version: int, observe: Observer | None
+    ) -> Any:
         response = await pending
-        self._end(entry, response, version)
+        self._end(entry, response, version, observe)
         return response
 
-    def _end(self, entry: RequestEntry, response: Response | EncodedResponse | None, version: int) -> None:
+    def _end(
+        self, entry: RequestEntry, response: Response | EncodedResponse | None, version: int, observe: Observer | None
+    ) -> None:
+        entry.activity.is_delayed = False
         entry.took_ms = (self._clock.monotonic() - entry.started_s) * 1000
         if isinstance(response, EncodedResponse):
             if response.size > MAX_DECODED_BYTES:
@@ -160,3 +169,5 @@ class RequestLog:
         if response is not None:
             entry.errors = sorted({error.name for error in errors_in(response)})
             entry.activity.record_response(entry, getattr(response, "throttle_time_ms", 0))
+            if observe is not None:
+                observe(response)

@@ -215,6 +215,17 @@ class TransactionMachine:
             transactional_id, prepared, Completion(ticket, _end_response(client_version, *prepared.next_identity))
         )
 
+    @property
+    def open_ids(self) -> list[str]:
+        """The transactional IDs whose state is ONGOING."""
+        return sorted(self._open)
+
+    def abort_open(self, transactional_id: str, now_ms: int) -> Decision:
+        """Abort a transaction if it is open, as if it had timed out."""
+        if transactional_id not in self._open:
+            return NOTHING
+        return self._abort(transactional_id, self.transactions[transactional_id], now_ms)
+
     # --- Markers and timers ---
 
     def on_markers_written(self, markers: Markers, now_ms: int) -> Decision:

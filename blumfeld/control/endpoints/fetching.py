@@ -1,0 +1,101 @@
+"""The `clients` endpoints that say which connections fetch which partitions, and what each client has read."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import TYPE_CHECKING, Any, cast
+
+from blumfeld.control.endpoints.clients import MAX_CONNECTIONS
+from blumfeld.control.injection.fault import is_internal_client
+from blumfeld.control.injection.fault_injector import FaultInjector
+from blumfeld.control.injection.request_log import RequestLog
+from blumfeld.control.node import BadRequest
+from blumfeld.protocol.errors import ErrorCode
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from blumfeld.broker.context import Broker
+    from blumfeld.control.injection.connection_activity import ConnectionActivity
+    from blumfeld.control.injection.request_log import ClientIdentity
+    from blumfeld.control.node import Node
+
+
+def track(node: Node) -> dict[str, Any]:
+    """Start tracking clients. Return whether an application has connected, and a mark for `clients/fetching`."""
+    tracker = node.component(FaultInjector).log(RequestLog).tracker
+    if not tracker.has_clients:  # a client may have been idle since before tracking started
+        names = (peer.client_information.client_id for listener in node.listeners for peer in listener.peers)
+        tracker.has_clients = any(name and not is_internal_client(name) for name in names)
+    mark = {f"{tracker.id}/{listener.name}": listener.last_connection_id for listener in node.listeners}
+    return {"has_clients": tracker.has_clients, "mark": mark}
+
+
+def list_fetching(node: Node, *, after: dict[str, int] | None = None) -> list[dict[str, Any]]:
+    """List the open connections of applications, with the partitions that they fetch from a valid position.
+
+    With the mark `after`, list the connections that were opened since then instead, including closed ones.
+    """
+    if after is not None and not all(isinstance(value, int) for value in after.values()):
+        raise BadRequest("after must be the mark from a response of clients/track")
+    log, broker = node.component(FaultInjector).log(RequestLog), cast("Broker", node.member)
+    if after is None:
+        keys = [(peer.listener, peer.connection_id) for listener in node.listeners for peer in listener.peers]
+    else:
+        last_ids = {listener.name: after.get(f"{log.tracker.id}/{listener.name}", 0) for listener in node.listeners}
+        keys = [key for key in log.connections if key[1] > last_ids.get(key[0], 0)]
+    found = (
+        _describe(broker, log.tracker.id, identity, activity)
+        for identity, activity in filter(None, map(log.connections.get, reversed(keys)))
+        if not is_internal_client(identity.introduction.client_id)
+    )
+    return list(islice(found, MAX_CONNECTIONS))
+
+
+def _describe(broker: Broker, tracker: str, identity: ClientIdentity, activity: ConnectionActivity) -> dict[str, Any]:
+    is_open = not identity.introduction.closed_by
+    return {
+        "id": f"{tracker}/{identity.listener}/{identity.connection_id}",
+        "client_id": identity.introduction.client_id,
+        "is_open": is_open,
+        "positions": list(_positions(broker, activity)) if is_open else [],
+        "reads": list(activity.reads),
+        "writes": list(activity.writes),
+        "groups": list(activity.groups),
+        "errors": [f"{api}: {error}" for api, error in activity.errors],
+    }
+
+
+def _positions(broker: Broker, activity: ConnectionActivity) -> Iterator[dict[str, Any]]:
+    for (topic_id, index), position in activity.positions.items():
+        topic = broker.image.topics.get_by_id(topic_id)
+        if topic is None:
+            continue
+        if position.share_group is not None:
+            found = broker.share_partitions.find(position.share_group, topic_id, index)
+            if isinstance(found, ErrorCode) or found.deliveries is None:  # the start offset is not chosen yet
+                continue
+        yield {"topic": topic.name, "partition": index, "is_current": position.fetch == activity.fetches}
+
+
+def list_reads(node: Node, *, topic: str) -> dict[str, Any]:
+    """List what each client ID has read from a topic, and the groups of those client IDs that this broker knows."""
+    tracker, broker = node.component(FaultInjector).log(RequestLog).tracker, cast("Broker", node.member)
+    found, now_s = broker.image.topics.get(topic), broker.env.clock.monotonic()
+    partitions = [] if found is None else [(found.id, index) for index in broker.replicas.partitions_of_id(found.id)]
+    return {
+        "untracked": [[key[1], tracker.untracked[key]] for key in partitions if key in tracker.untracked],
+        "reads": [
+            {
+                "client_id": client_id,
+                "partition": key[1],
+                "first_offset": reads.first_offset,
+                "end_offset": reads.end_offset,
+                "age_s": None if reads.last_offset < 0 else now_s - reads.fetched_s,
+                "latest_offset": reads.latest_offset,
+                "skipped": reads.skipped,
+            }
+            for key in partitions
+            for client_id, reads in tracker.reads.get(key, {}).items()
+        ],
+    }
