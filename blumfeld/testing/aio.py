@@ -11,17 +11,21 @@ import threading
 import traceback
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
-if TYPE_CHECKING:
-    from blumfeld.testing.cluster import Cluster
-    from blumfeld.testing.kafka import Kafka
+
+class Startable(Protocol):
+    """A cluster that starts and stops with blocking calls."""
+
+    def start(self) -> object: ...
+
+    def stop(self) -> None: ...
 
 
 class Aio:
     """A proxy that makes every method of a `Kafka` object awaitable. The methods' arguments are unchanged."""
 
-    def __init__(self, kafka: Kafka) -> None:
+    def __init__(self, kafka: object) -> None:
         self._kafka = kafka
 
     def __getattr__(self, name: str) -> Callable[..., Awaitable[Any]]:
@@ -45,7 +49,7 @@ class Aio:
         return [name for name in dir(self._kafka) if not name.startswith("_")]
 
 
-async def start_cluster(cluster: Cluster) -> None:
+async def start_cluster(cluster: Startable) -> None:
     """Start a cluster without blocking the event loop. If the caller is cancelled, no broker is left running."""
     lock, is_abandoned = threading.Lock(), False
 
@@ -63,7 +67,7 @@ async def start_cluster(cluster: Cluster) -> None:
         raise
 
 
-async def stop_cluster(cluster: Cluster) -> None:
+async def stop_cluster(cluster: Startable) -> None:
     """Stop a cluster without blocking the event loop, even if the caller is cancelled."""
     lock = threading.Lock()
 

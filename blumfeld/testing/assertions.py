@@ -1,8 +1,7 @@
-"""Assertions about produced records and committed offsets, with failure messages that show the actual state.
+"""Assertions about produced records, with failure messages that show the actual state.
 
-The service under test may be slightly late, so an assertion waits for missing records or commits. An assertion fails
-immediately if there are too many records or the committed offset is too high. `assert_not_produced` watches the topic
-for its whole timeout.
+The service under test may be slightly late, so an assertion waits for missing records. It fails immediately if there
+are too many. `assert_not_produced` watches the topic for its whole timeout.
 
 An assertion that limits the number of records passes only if every other record is proved not to match.
 """
@@ -11,10 +10,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from blumfeld.checks.events import printable
-from blumfeld.client import waiting
 from blumfeld.client.consumer.blocked import blocked_records
 from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.errors import RequestFailed
@@ -22,13 +20,13 @@ from blumfeld.rpc.errors import UnsupportedByPeer
 from blumfeld.testing.helpers.matching.differences import Difference, distance, is_mismatch
 from blumfeld.testing.helpers.notices import AssertionWarning as AssertionWarning
 from blumfeld.testing.helpers.notices import warn
-from blumfeld.testing.helpers.polling import blocked_loop_hint, poll
-from blumfeld.testing.watching import watch_for_assertion
+from blumfeld.testing.helpers.polling import blocked_loop_hint, timed_out
+from blumfeld.testing.watching import Consuming, Watch
 
 if TYPE_CHECKING:
+    from blumfeld.client.admin.transactions import Transaction
     from blumfeld.client.consumer.consumer import Consumed
     from blumfeld.testing.helpers.matching.records import Matcher
-    from blumfeld.testing.kafka import Kafka
 
 MAX_SHOWN_RECORDS: Final = 10
 MAX_SHOWN_DIFFERENCES: Final = 20
@@ -41,15 +39,25 @@ RECHECKS_PER_POLL_OF_ARRIVAL: Final = 1
 """The same while a poll waits for an expected record, where a late recheck cannot let a broken service pass."""
 
 
+class Client(Consuming, Protocol):
+    """The methods of `Kafka` that the assertions call, which a subclass may have replaced."""
+
+    def offsets(self, topic: str) -> dict[int, int]: ...
+
+    def transactions(self) -> list[Transaction]: ...
+
+    def wait_until(self, condition: Callable[[], object], what: str) -> None: ...
+
+
 class _Search:
     """A repeatable search of a topic for the records that an assertion expects."""
 
-    def __init__(self, kafka: Kafka, topic: str, matcher: Matcher, read_committed: bool) -> None:
+    def __init__(self, kafka: Client, watch: Watch, matcher: Matcher) -> None:
         self._kafka = kafka
-        self._topic = topic
+        self._topic = watch.topic
         self._matcher = matcher
-        self._read_committed = read_committed
-        self._watch = watch_for_assertion(kafka, topic, read_committed=read_committed)
+        self._read_committed = watch.read_committed
+        self._watch = watch
         self._undecided: list[tuple[Consumed, list[Difference]]] = []
         self._compared: dict[Consumed, list[Difference]] = {}
         """The results of the current poll.
@@ -83,7 +91,7 @@ class _Search:
             self._compared.clear()
             return is_met
 
-        poll(check, timeout_s, before_last=self._watch.rewind)
+        self._watch.connection.poll(check, timeout_s, before_last=self._watch.rewind)
 
     def _compare_latest(self) -> int:
         """Compare the new records, and the old ones if their results can change. Return the number of all matches."""
@@ -151,9 +159,9 @@ class _Search:
     def _read_hidden(self) -> list[Consumed]:
         """Return the committed records that an earlier open transaction hides from read_committed consumers."""
         __tracebackhide__ = True
-        kafka, topic = self._kafka, self._topic
+        kafka, connection, topic = self._kafka, self._watch.connection, self._topic
         ends = kafka.offsets(topic)
-        stable = kafka._run(Consumer(kafka._cluster, read_committed=True).offsets(topic, None, LATEST))
+        stable = connection.run(Consumer(connection.client, read_committed=True).offsets(topic, None, LATEST))
         if all(stable[partition] >= end for partition, end in ends.items()):
             return []
 
@@ -165,7 +173,7 @@ class _Search:
             return False
 
         kafka.wait_until(lambda: not is_committing(), f"the committed transactions of {topic} have their markers")
-        return kafka._run(blocked_records(kafka._cluster, topic))
+        return connection.run(blocked_records(connection.client, topic))
 
     def failure(self, times: int | None) -> AssertionError:
         """Build the AssertionError for a missing topic or a wrong number of matching records.
@@ -174,7 +182,7 @@ class _Search:
         """
         is_short = len(self.found) < (1 if times is None else times)
         if self._missing_topic is not None:
-            return (_timed_out if is_short else AssertionError)(str(self._missing_topic))
+            return (timed_out if is_short else AssertionError)(str(self._missing_topic))
         if not is_short and len(self._records) > len(self.found):
             contents = f"the matching records are {self._listing(self.found)}"
         elif self._records:
@@ -186,7 +194,7 @@ class _Search:
         with suppress(Exception):  # the explanations compare more records, but an error must not replace the verdict
             for line in self._explain_missing() if is_short else self._explain_excess():
                 lines.append(line)  # noqa: PERF402  keeps the lines before an error
-        return (_timed_out if is_short else AssertionError)("\n".join(lines))
+        return (timed_out if is_short else AssertionError)("\n".join(lines))
 
     def _explain_missing(self) -> Iterator[str]:
         compared = ((record, self._matcher.differences(record, is_complete=True)) for record in reversed(self._records))
@@ -230,19 +238,14 @@ def _indented(differences: Sequence[Difference], width: int) -> list[str]:
     return [" " * width + line for line in lines]
 
 
-def _timed_out(message: str) -> AssertionError:
-    return AssertionError(f"{message}\n{blocked_loop_hint()}".rstrip())
-
-
 def assert_produced(
-    kafka: Kafka,
-    topic: str,
+    kafka: Client,
+    watch: Watch,
     matcher: Matcher,
     *,
     times: int | None,
     timeout_s: float,
     quiet_s: float,
-    read_committed: bool,
 ) -> list[Consumed]:
     """Wait for matching records and return them. Raises AssertionError if their number is wrong or unknown.
 
@@ -250,7 +253,7 @@ def assert_produced(
     for `quiet_s` seconds.
     """
     __tracebackhide__ = True  # pytest's traceback should end in the test
-    search = _Search(kafka, topic, matcher, read_committed)
+    search = _Search(kafka, watch, matcher)
     search.wait(lambda count: count >= (1 if times is None else times), timeout_s, RECHECKS_PER_POLL_OF_ARRIVAL)
     if quiet_s and len(search.found) == times:
         search.wait(lambda count: count != times, quiet_s, RECHECKS_PER_POLL)
@@ -262,71 +265,13 @@ def assert_produced(
     return search.found
 
 
-def assert_not_produced(kafka: Kafka, topic: str, matcher: Matcher, *, timeout_s: float, read_committed: bool) -> None:
+def assert_not_produced(kafka: Client, watch: Watch, matcher: Matcher, *, timeout_s: float) -> None:
     """Assert that no matching record appears in a topic within `timeout_s` seconds.
 
     The assertion also fails if the absence cannot be proved at the end of that time.
     """
     __tracebackhide__ = True
-    search = _Search(kafka, topic, matcher, read_committed)
+    search = _Search(kafka, watch, matcher)
     search.wait(lambda count: count > 0, timeout_s, RECHECKS_PER_POLL)
     search.prove_count(0, needs_topic=True)
     search.warn_about_mistakes(has_watched=timeout_s > 0)
-
-
-def assert_committed(kafka: Kafka, group: str, topic: str, offset: int | None, partition: int, timeout_s: float) -> int:
-    """Wait until a group has committed the expected offset for a partition, and return that offset.
-
-    The expected offset is `offset` or, if that is None, an offset after the partition's last record. Raises
-    AssertionError if the group commits a different offset or none.
-    """
-    __tracebackhide__ = True
-    offsets: dict[tuple[str, int], int] = {}
-    end = kafka.offsets(topic).get(partition) if offset is None else offset
-    if end is None:
-        raise AssertionError(f"{topic} has no partition {partition}")
-    progress = waiting.Progress(kafka._cluster, topic)
-
-    def is_reached() -> bool:
-        offsets.clear()
-        offsets.update(kafka.committed(group))
-        position = offsets.get((topic, partition))
-        if position is None or offset is not None:
-            return position is not None and position >= end
-        return kafka._run(progress.is_past_last_record(partition, position, end))
-
-    has_reached = poll(is_reached, timeout_s, before_last=progress.forget)
-    found = offsets.get((topic, partition))
-    if has_reached and found is not None and found <= end:
-        return found
-    expected = f"{end}{' (the end offset)' if offset is None else ''}"
-    others = ", ".join(f"{name}-{index}: {position}" for (name, index), position in sorted(offsets.items()))
-    raise _timed_out(
-        f"expected group {group} to commit offset {expected} of {topic}-{partition}, but found "
-        f"{'no commit' if found is None else found}; its committed offsets: {others or 'none'}"
-        f"{kafka._similar_groups(group)}"
-    )
-
-
-def assert_consumed(kafka: Kafka, group: str, topic: str, timeout_s: float) -> None:
-    """Assert that a group has committed offsets past all records of a topic, waiting up to `timeout_s` seconds.
-
-    The assertion also fails if the topic is empty or has only aborted records.
-    """
-    __tracebackhide__ = True
-    ends = dict(sorted(kafka.offsets(topic).items()))
-    status = waiting.Observation(False, "")
-    progress = waiting.Progress(kafka._cluster, topic)
-
-    def is_consumed() -> bool:
-        nonlocal status
-        status = kafka._run(progress.consumed(group, ends))
-        return status.is_met
-
-    if not poll(is_consumed, timeout_s, before_last=progress.forget):
-        observed = status.observed + kafka._similar_groups(group)
-        raise _timed_out(f"expected group {group} to consume {topic} up to offsets {ends}, but {observed}")
-    if not any(ends.values()):
-        raise AssertionError(f"expected group {group} to consume {topic}, but the topic is empty")
-    if all(name != topic for name, _ in kafka.committed(group)):
-        raise AssertionError(f"expected group {group} to consume {topic}, but the topic has only aborted records")

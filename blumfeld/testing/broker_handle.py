@@ -2,21 +2,39 @@
 
 from __future__ import annotations
 
-import os
-from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
 
+from blumfeld.control.client import Control, ControlError
 from blumfeld.env.unpatched import real_files
 from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.testing.faults import broker_events
 
 if TYPE_CHECKING:
-    from blumfeld.control.client import Control
     from blumfeld.node.ready_file import ReadyBroker
-    from blumfeld.testing.cluster import Cluster
     from blumfeld.testing.faults.disk import Disk
 
 START_TIMEOUT_S = 60.0
+
+
+class BrokerOwner:
+    """The cluster's part in the life cycle of a broker. A broker without a cluster uses this class as it is."""
+
+    def before_start(self) -> None:
+        """Prepare for the start of a single broker that is not running."""
+
+    def on_restarting(self, broker: BrokerHandle) -> None:
+        """Note that a broker has begun to start again."""
+
+    def on_restarted(self, broker: BrokerHandle) -> None:
+        """Set up a broker that is ready again."""
+
+    def before_outage(self) -> None:
+        """Prepare for a broker's stop, kill or pause."""
+
+    def before_resume(self) -> None:
+        """Prepare for a paused broker to serve again."""
 
 
 class BrokerHandle:
@@ -29,7 +47,11 @@ class BrokerHandle:
     """
 
     def __init__(
-        self, node_id: int, process: BrokerProcess, environment: Callable[[], Mapping[str, str]] | None = None
+        self,
+        node_id: int,
+        process: BrokerProcess,
+        environment: Callable[[], Mapping[str, str]] | None = None,
+        owner: BrokerOwner | None = None,
     ) -> None:
         self.id = node_id
         self.process = process
@@ -39,29 +61,20 @@ class BrokerHandle:
         self._ready: ReadyBroker | None = None
         self._control: str | None = None
         self._metrics: str | None = None
-        self._cluster: Cluster | None = None
+        self._owner = owner or BrokerOwner()
         self._has_restarted = False
-        """Whether the broker has restarted during the current test."""
-        self._log_start = 0
-        """The size of the log file at the start of the current test."""
-
-    def _begin_test(self) -> None:
-        path = self.process.log_file
-        self._has_restarted, self._log_start = False, os.path.getsize(path) if os.path.exists(path) else 0
-
-    def _before_outage(self) -> None:
-        if self._cluster and self._cluster._is_in_memory and self._cluster._warns_of_loss:
-            self._cluster._loss.measure()
 
     @real_files()
     def start(self) -> None:
         """Start the process without waiting for it. Call `wait_ready` to wait until it serves clients."""
-        if self._cluster and not self.is_running:
-            self._cluster._warn_if_empty(reseeds=False)
+        if not self.is_running:
+            self._owner.before_start()
         self._launch()
 
     def _launch(self) -> None:
         self._has_restarted = self._ready is not None
+        if self._has_restarted:
+            self._owner.on_restarting(self)
         self.process.start(self._environment() if self._environment else None)
         self.is_paused = False
         self._is_starting = True
@@ -80,12 +93,8 @@ class BrokerHandle:
         self._ready = ready.brokers[0]
         self._control = ready.control.get(str(self.id))
         self._metrics = ready.metrics.get(str(self.id))
-        if self._has_restarted and self._cluster and self._cluster._logs_requests:
-            from blumfeld.testing.faults.request_log import start_logging
-
-            start_logging(self)
-        if self._has_restarted and self._cluster and self._cluster.isolation_steps.is_shared:
-            self._cluster.isolation_steps.record_creation_times(self)
+        if self._has_restarted:
+            self._owner.on_restarted(self)
         broker_events.ready(self)
 
     @property
@@ -111,8 +120,6 @@ class BrokerHandle:
     @property
     def control(self) -> Control:
         """The client for this broker's control port."""
-        from blumfeld.control.client import Control
-
         self._ready_broker()
         return Control(self._control, f"broker {self.id}", lambda: self.is_paused)
 
@@ -136,7 +143,7 @@ class BrokerHandle:
 
     def kill(self) -> None:
         """Kill the broker, as SIGKILL does."""
-        self._before_outage()
+        self._owner.before_outage()
         broker_events.stopping(self)
         self.process.kill()
 
@@ -149,7 +156,7 @@ class BrokerHandle:
         Returns:
             The exit code of the process.
         """
-        self._before_outage()
+        self._owner.before_outage()
         broker_events.stopping(self)
         return self.process.stop(timeout_s)
 
@@ -166,14 +173,14 @@ class BrokerHandle:
 
     def pause(self) -> None:
         """Suspend the process, as SIGSTOP does. Its connections stay open, but it stops responding."""
-        self._before_outage()  # it may be killed while it is paused
+        self._owner.before_outage()  # it may be killed while it is paused
         self.process.suspend()
         self.is_paused = self.is_running
 
     def resume(self) -> None:
         """Continue a paused process."""
-        if self._cluster and self.is_paused and self.is_running:
-            self._cluster._loss.held = None  # more records can arrive
+        if self.is_paused and self.is_running:
+            self._owner.before_resume()
         self.process.resume()
         self.is_paused = False
 
@@ -189,3 +196,13 @@ class Brokers(dict[int, BrokerHandle]):
     def __missing__(self, node_id: object) -> BrokerHandle:
         hint = f"the broker IDs are {', '.join(map(str, self))}" if self else "the cluster has not been started"
         raise KeyError(f"no broker {node_id!r}: {hint}")
+
+
+def call_brokers(brokers: Iterable[BrokerHandle], endpoint: str, /, **arguments: Any) -> list[Any]:
+    """Call a control endpoint on each broker that can respond, and return the responses."""
+    responses = []
+    for broker in brokers:
+        if broker.is_running:
+            with suppress(ControlError):  # the broker is paused, or its control port is disabled
+                responses.append(broker.control.call(endpoint, **arguments))
+    return responses

@@ -10,9 +10,9 @@ import os
 import shutil
 import tempfile
 import weakref
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.config.kafka_config import parse_settings
@@ -26,15 +26,16 @@ from blumfeld.launch.settings.saved_settings import (
     remaining_overrides,
 )
 from blumfeld.node.plan import PLAN_FILE, PlanError, has_security_files
-from blumfeld.testing.broker_handle import START_TIMEOUT_S, BrokerHandle, Brokers
+from blumfeld.testing.broker_handle import START_TIMEOUT_S, BrokerHandle, BrokerOwner, Brokers
 from blumfeld.testing.clients import Clients
+from blumfeld.testing.cluster_state import ClusterState
 from blumfeld.testing.environment import environment_of
 from blumfeld.testing.faults import broker_events
 from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.arguments import Configs, Seconds
 from blumfeld.testing.helpers.names import unique_name
 from blumfeld.testing.isolation.cluster_isolation import Isolation
-from blumfeld.testing.kafka import DEFAULT_TIMEOUT_S, Kafka
+from blumfeld.testing.kafka import DEFAULT_TIMEOUT_S, Kafka, attach, connection_of
 from blumfeld.testing.planning import check_keep_data, per_broker, plan_for_tests
 from blumfeld.testing.restarts import RecordLoss
 
@@ -67,6 +68,33 @@ def _read_seed(source: SeedSource) -> Seed:
     from blumfeld.launch.seed.seed_file import read_seed
 
     return read_seed(source)
+
+
+@dataclass
+class _Owner(BrokerOwner):
+    state: ClusterState
+    loss: RecordLoss
+    isolation: Isolation
+    warn_if_empty: Callable[[], None]
+
+    def before_start(self) -> None:
+        self.warn_if_empty()
+
+    def on_restarting(self, broker: BrokerHandle) -> None:
+        self.state.restarted.add(broker.id)
+
+    def on_restarted(self, broker: BrokerHandle) -> None:
+        if self.state.logs_requests:
+            from blumfeld.testing.faults.request_log import start_logging
+
+            start_logging(broker)
+        self.isolation.on_restarted(broker)
+
+    def before_outage(self) -> None:
+        self.loss.before_outage()
+
+    def before_resume(self) -> None:
+        self.loss.held = None  # more records can arrive
 
 
 class Cluster:
@@ -138,14 +166,12 @@ class Cluster:
         settings = tuple(f"{name}={value}" for name, value in arguments.configs(config).items())
         if as_version is not None:
             settings = (*settings, as_version_setting(str(as_version)))
-        self._timeout_s = arguments.seconds("timeout_s", timeout_s)
+        timeout_s = arguments.seconds("timeout_s", timeout_s)
         self._seed = None if seed is None else _read_seed(seed)
         if not isinstance(registry, bool):
             raise TypeError(
                 "registry: expected True or False; to use an external schema registry, set cluster.kafka.registry = URL"
             )
-        self._uses_registry = registry or bool(self._seed and self._seed.schemas)
-        self._registry: SchemaRegistry | None = None
         self._registry_process: RegistryProcess | None = None
         directory = None if data is None else os.fspath(data)
         self._scratch = os.path.join(tempfile.gettempdir(), unique_name("blumfeld"))
@@ -158,8 +184,11 @@ class Cluster:
             directory = os.path.join(self._scratch, "data")
         self._keep_data = keep_data
         self._is_in_memory = directory is None and not has_path
-        self._warns_of_loss = keep_data is None and not has_path
-        self._loss = RecordLoss(self)
+        self._loss = RecordLoss(
+            lambda: connection_of(self.kafka) if self._state.is_serving else None,
+            is_in_memory=self._is_in_memory,
+            is_enabled=keep_data is None and not has_path,
+        )
         self._is_in_block = False
         self._remove_kept_data: weakref.finalize[..., Cluster] | None = None
         request = StartOptions(
@@ -185,9 +214,16 @@ class Cluster:
         self.brokers: dict[int, BrokerHandle] = Brokers()
         self._kafka: Kafka | None = None
         self._control_port: ClusterPort | None = None
-        self._logs_requests = requests
         self._has_started = False
-        self.isolation_steps = Isolation(self)
+        self._state = ClusterState(
+            self.brokers,
+            timeout_s,
+            is_temporary=data is None,
+            has_seed=self._seed is not None,
+            uses_registry=registry or bool(self._seed and self._seed.schemas),
+            logs_requests=requests,
+        )
+        self.isolation_steps = Isolation(self, self._state, self._loss, self._recreate)
 
     @real_files()
     def start(self) -> Cluster:
@@ -217,7 +253,7 @@ class Cluster:
 
     def _warn_if_empty(self, *, reseeds: bool) -> None:
         """Warn if the brokers are about to start without the records of their previous run."""
-        if self._has_started and self._warns_of_loss and (self._is_in_memory or not os.path.exists(self._plan_file)):
+        if self._has_started and (self._is_in_memory or not os.path.exists(self._plan_file)):
             self._loss.warn(reseeds=reseeds)
 
     def _save(self, undo: ExitStack) -> None:
@@ -234,7 +270,8 @@ class Cluster:
             SavedSettings(self._changes, remaining_overrides(self._plan, self._changes)).save()
 
     def _start_processes(self) -> None:
-        self.brokers = self.brokers or Brokers((node.id, self._handle(node.id)) for node in self._plan.nodes)
+        if not self.brokers:
+            self.brokers.update({node.id: self._handle(node.id) for node in self._plan.nodes})
         self.resume()
         stopped = [broker for broker in self.brokers.values() if not broker.is_running]
         for broker in stopped:
@@ -242,11 +279,11 @@ class Cluster:
         for broker in self.brokers.values():
             if broker._is_starting:
                 broker.wait_ready()
-        if self._uses_registry:
+        if self._state.uses_registry:
             self.start_registry()
         if self._seed is not None and stopped:
             self._apply_seed(self._seed)
-        if self._logs_requests and stopped:
+        if self._state.logs_requests and stopped:
             self.clear_requests()
 
     def _set_up_security(
@@ -289,22 +326,17 @@ class Cluster:
     def _apply_seed(self, seed: Seed) -> None:
         """Create the schemas, topics and records of the `seed` argument, skipping existing subjects and topics."""
         with self._connect() as kafka:
-            if kafka.seed(seed) and self._warns_of_loss:
+            if kafka.seed(seed):
                 self._loss.on_seeded()
 
     @real_files()
     def _connect(self) -> Kafka:
         return Kafka(
-            self.bootstrap_servers, timeout_s=self._timeout_s, security=self._security(), registry=self._own_registry()
+            self.bootstrap_servers,
+            timeout_s=self._state.timeout_s,
+            security=self._security(),
+            registry=self._state.own_registry,
         )
-
-    def _own_registry(self) -> SchemaRegistry | None:
-        """Return the schema registry that the `kafka` client should use, or None if it should use none.
-
-        The client uses a registry only if the `Cluster` constructor enabled one. Calling `start_registry` later does
-        not make the client use that registry.
-        """
-        return self._registry if self._uses_registry else None
 
     @real_files()
     def start_registry(self) -> SchemaRegistry:
@@ -319,7 +351,7 @@ class Cluster:
         Raises:
             StartFailed: If the registry does not become ready.
         """
-        if self._registry is None:
+        if self._state.registry is None:
             from blumfeld.launch.processes.console import HOST
             from blumfeld.launch.processes.registry import RegistryProcess
             from blumfeld.node.errors import StartError
@@ -339,23 +371,18 @@ class Cluster:
                     raise StartFailed(str(error)) from None
                 raise
             os.environ.update(loopback_bypass(os.environ))
-            self._registry_process, self._registry = process, SchemaRegistry(process.url, user_info=process.user_info)
-        return self._registry
+            self._registry_process, self._state.registry = (
+                process,
+                SchemaRegistry(process.url, user_info=process.user_info),
+            )
+        return self._state.registry
 
     @property
     def registry(self) -> SchemaRegistry:
         """The client for the cluster's schema registry. Raises RuntimeError if the registry is not started."""
-        if self._registry is None:
+        if self._state.registry is None:
             raise RuntimeError("the cluster has no running schema registry: use Cluster(registry=True) and start it")
-        return self._registry
-
-    def _refresh_registry(self) -> None:
-        """Make the schema registry read the latest records of its topic now.
-
-        Otherwise it could still return deleted schemas by ID for up to a second.
-        """
-        if self._registry is not None:
-            self._registry.subjects()
+        return self._state.registry
 
     def _security(self) -> dict[str, str]:
         """Return the security settings for the cluster's `kafka` client.
@@ -373,9 +400,8 @@ class Cluster:
 
     def _handle(self, node_id: int) -> BrokerHandle:
         process = BrokerProcess.for_node(self._plan_file, node_id, self._scratch, scratch=self._scratch)
-        broker = BrokerHandle(node_id, process, lambda: environment_of(self._plan))
-        broker._cluster = self
-        return broker
+        owner = _Owner(self._state, self._loss, self.isolation_steps, lambda: self._warn_if_empty(reseeds=False))
+        return BrokerHandle(node_id, process, lambda: environment_of(self._plan), owner)
 
     @real_files()
     def stop(self) -> None:
@@ -390,7 +416,7 @@ class Cluster:
             return
         keeps_files = bool(self._keep_data) and self._has_started and self._plan.is_temporary
         try:
-            if self._has_started and self._warns_of_loss:
+            if self._has_started:
                 self._loss.measure()
         finally:
             self._close(keeps_files=keeps_files)
@@ -398,7 +424,7 @@ class Cluster:
     def _close(self, *, keeps_files: bool = False) -> None:
         if self._registry_process is not None:
             self._registry_process.stop()
-            self._registry_process = self._registry = None
+            self._registry_process = self._state.registry = None
         if self._kafka is not None:
             self._kafka.close()
             self._kafka = None
@@ -413,7 +439,7 @@ class Cluster:
                 broker.process.request_stop()
         for broker in self.brokers.values():
             broker.process.wait(20.0)
-            broker._log_start = 0
+        self._state.log_starts.clear()
         if self._issuer is not None and self._is_issuing:
             self._issuer.__exit__()
             self._is_issuing = False
@@ -421,6 +447,14 @@ class Cluster:
             shutil.rmtree(self._scratch, ignore_errors=True)
         elif not (self._remove_kept_data and self._remove_kept_data.alive):
             self._remove_kept_data = weakref.finalize(self, shutil.rmtree, self._scratch, ignore_errors=True)
+
+    def _recreate(self) -> None:
+        """Restart the brokers without their data."""
+        client, self._kafka = self._kafka, None  # fixtures may hold the client, so it stays open
+        process, self._registry_process = self._registry_process, None  # it holds the issued schema IDs
+        self._close()
+        self._kafka, self._registry_process = client, process
+        self.start()
 
     def __enter__(self) -> Cluster:
         self.start()
@@ -465,7 +499,7 @@ class Cluster:
 
     def _stop_brokers(self) -> None:
         for broker in self.brokers.values():
-            broker._before_outage()
+            self._loss.before_outage()
             broker_events.stopping(broker)
             broker.process.request_stop()
         for broker in self.brokers.values():
@@ -487,10 +521,6 @@ class Cluster:
         return bool(self.brokers) and all(broker.is_running for broker in self.brokers.values())
 
     @property
-    def _is_serving(self) -> bool:
-        return self.is_running and not any(broker.is_paused for broker in self.brokers.values())
-
-    @property
     def logs(self) -> str:
         """The last lines of every broker's log, concatenated."""
         return "\n".join(broker.logs for broker in self.brokers.values())
@@ -498,7 +528,7 @@ class Cluster:
     @property
     def bootstrap_servers(self) -> str:
         """The comma-separated `host:port` addresses of all brokers."""
-        return ",".join(f"{b.host}:{b.port}" for b in self._started().values())
+        return ",".join(f"{b.host}:{b.port}" for b in self._state.started_brokers().values())
 
     @property
     @real_files()
@@ -511,13 +541,13 @@ class Cluster:
         """A client for creating topics, producing and consuming records, and waiting for groups."""
         if self._kafka is None:
             self._kafka = self._connect()
-            self._kafka._controlled = self
+            attach(self._kafka, self, self._state)
         return self._kafka
 
     @property
     def broker(self) -> BrokerHandle:
         """The first broker, which is the only one in a single-broker cluster."""
-        return next(iter(self._started().values()))
+        return next(iter(self._state.started_brokers().values()))
 
     def control(self, node_id: int | None = None) -> Control:
         """Return the client for a broker's control port.
@@ -528,7 +558,7 @@ class Cluster:
         Raises:
             KeyError: If the cluster has no such broker.
         """
-        return (self.broker if node_id is None else self._started()[node_id]).control
+        return (self.broker if node_id is None else self._state.started_brokers()[node_id]).control
 
     @property
     def control_url(self) -> str:
@@ -540,7 +570,7 @@ class Cluster:
             from blumfeld.control.client import ControlError
             from blumfeld.launch.cluster_control.port import ClusterPort
 
-            brokers = list(self._started().values())
+            brokers = list(self._state.started_brokers().values())
             urls = [url for broker in brokers if (url := broker.control.url) is not None]
             if not urls:
                 raise ControlError("the brokers have no control port: start them with blumfeld.control.port=0")
@@ -609,9 +639,9 @@ class Cluster:
         """
         from blumfeld.launch.cluster_control.snapshots import reset
 
-        reset(self._controls())
+        reset(self._state.controls())
         self.isolation_steps.wait_for_consumers(after_reset=True)
-        self._refresh_registry()
+        self._state.refresh_registry()
 
     def snapshot(self, name: str = "snapshot") -> str:
         """Save a snapshot of the cluster's state, which `restore` can return to later.
@@ -630,7 +660,7 @@ class Cluster:
         """
         from blumfeld.launch.cluster_control.snapshots import save
 
-        save(self._controls(), name)
+        save(self._state.controls(), name)
         return name
 
     def restore(self, name: str = "snapshot") -> None:
@@ -647,12 +677,9 @@ class Cluster:
         """
         from blumfeld.launch.cluster_control.snapshots import restore
 
-        restore(self._controls(), name)
+        restore(self._state.controls(), name)
         self.isolation_steps.wait_for_consumers(after_reset=True)
-        self._refresh_registry()
-
-    def _controls(self) -> list[Control]:
-        return [broker.control for broker in self._started().values()]
+        self._state.refresh_registry()
 
     @property
     def clock(self) -> Clock:
@@ -679,14 +706,14 @@ class Cluster:
         """
         from blumfeld.testing.faults.request_log import list_requests
 
-        self._logs_requests = True
+        self._state.logs_requests = True
         return list_requests(self, client_id=client_id, api=api, topic=topic)
 
     def clear_requests(self) -> None:
         """Clear the request log, and start logging requests if logging is not yet active."""
         from blumfeld.testing.faults.request_log import clear_requests
 
-        self._logs_requests = True
+        self._state.logs_requests = True
         clear_requests(self)
 
     def cut(self, one: int, other: int, *, one_way: bool = False) -> UndoHandle:
@@ -795,11 +822,6 @@ class Cluster:
         from blumfeld.testing.faults import cluster_faults
 
         return cluster_faults.active_controller(self)
-
-    def _started(self) -> dict[int, BrokerHandle]:
-        if not self.brokers:
-            raise RuntimeError("the cluster is not started: use `with Cluster() as cluster:` or call start()")
-        return self.brokers
 
     # Earlier names, kept for compatibility.
     forget_requests = clear_requests

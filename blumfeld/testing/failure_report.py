@@ -16,9 +16,9 @@ from blumfeld.env.unpatched import real_time
 from blumfeld.launch.processes.broker_warnings import find_warnings
 from blumfeld.rpc.errors import UnsupportedByPeer
 from blumfeld.testing.helpers.matching.decoding import RecordFormatter
+from blumfeld.testing.transactions import format_transaction
 
 if TYPE_CHECKING:
-    from blumfeld.client.admin.transactions import Transaction
     from blumfeld.testing.cluster import BrokerHandle, Cluster
     from blumfeld.testing.faults.request_log import Request
     from blumfeld.testing.kafka import Kafka
@@ -36,10 +36,8 @@ _POLLING_APIS: Final = ("FETCH", "SHARE_FETCH", "GET_TELEMETRY_SUBSCRIPTIONS", "
 def describe(kafka: Kafka, cluster: Cluster | None) -> str:
     """Describe the cluster's state within a few seconds. `cluster` is None for an external cluster."""
     lines = [kafka.bootstrap_servers]
-    for broker in cluster.brokers.values() if cluster else ():
-        if not broker.is_running:
-            lines += [f"broker {broker.id} is not running; its last log lines:", *broker.process.tail(5).split("\n")]
-        lines += _warnings(broker)
+    if cluster is not None:
+        lines += _brokers(cluster)
     deadline = real_time.monotonic() + TIME_LIMIT_S
     with kafka.with_timeout(timeout_s=TIME_LIMIT_S / 4) as client:
         try:
@@ -55,14 +53,22 @@ def describe(kafka: Kafka, cluster: Cluster | None) -> str:
                         raise TimeoutError("the report is incomplete because collecting it timed out")
         except (ClientError, TimeoutError) as error:
             lines.append(f"… {error}")
-    if cluster is not None and cluster._logs_requests:
+    if cluster is not None and cluster.isolation_steps.state.logs_requests:
         lines += _requests(cluster)
     return "\n".join(map(printable, lines))  # clients choose their IDs and header names
 
 
-def _warnings(broker: BrokerHandle) -> list[str]:
+def _brokers(cluster: Cluster) -> Iterator[str]:
+    for broker in cluster.brokers.values():
+        if not broker.is_running:
+            yield f"broker {broker.id} is not running; its last log lines:"
+            yield from broker.process.tail(5).split("\n")
+        yield from _warnings(broker, cluster.isolation_steps.state.log_starts.get(broker.id, 0))
+
+
+def _warnings(broker: BrokerHandle, log_start: int) -> list[str]:
     with suppress(FileNotFoundError), open(broker.process.log_file, "rb") as log:  # `Cluster.stop` removes it
-        log.seek(broker._log_start)
+        log.seek(log_start)
         if found := find_warnings(line.decode(errors="replace").rstrip() for line in log):
             return [f"warnings of broker {broker.id}:", *(f"  {line}" for line in found)]
     return []
@@ -100,12 +106,6 @@ def _transactions(kafka: Kafka) -> Iterator[str]:
         yield f"and {len(found) - MAX_TRANSACTIONS} more open transactions"
 
 
-def format_transaction(transaction: Transaction) -> str:
-    """Format an open transaction as one line."""
-    partitions = ", ".join(f"{topic}-{index}" for topic, index in transaction.partitions) or "no partition"
-    return f"open transaction {transaction.name} ({transaction.state}) blocks read_committed consumers of {partitions}"
-
-
 def _groups(kafka: Kafka) -> Iterator[str]:
     found = sorted(kafka.groups(), key=lambda group: -group.members)
     for group in found[:MAX_GROUPS]:
@@ -136,7 +136,7 @@ def _requests(cluster: Cluster) -> Iterable[str]:
     gaps = [
         f"requests from before broker {broker.id} {'restarted' if broker.is_running else 'stopped'} are missing"
         for broker in cluster.brokers.values()
-        if broker._has_restarted or not broker.is_running
+        if broker.id in cluster.isolation_steps.state.restarted or not broker.is_running
     ]
     if not found:
         return gaps or ["no client requests were logged (requests from blumfeld.testing are not shown)"]

@@ -6,15 +6,12 @@ of any loop. It works with any Kafka-compatible cluster.
 
 from __future__ import annotations
 
-import asyncio
-import inspect
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
-from blumfeld.client import waiting
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import LATEST, Consumed, Consumer
-from blumfeld.client.errors import ClientError, RequestFailed
+from blumfeld.client.errors import RequestFailed
 from blumfeld.client.groups import Groups
 from blumfeld.client.producing import Message as WireMessage
 from blumfeld.client.producing import Producer
@@ -23,13 +20,13 @@ from blumfeld.env.unpatched import real_files, wall_time
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.registry import SCHEMAS_TOPIC
 from blumfeld.security.client_security import PLAINTEXT_SECURITY, client_security_from_properties
+from blumfeld.testing import group_progress
+from blumfeld.testing.connection import Connection
 from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.arguments import Configs, Headers, Key, Message, Seconds, Timestamp, Value
 from blumfeld.testing.helpers.client_thread import ClientThread
 from blumfeld.testing.helpers.names import unique_name
-from blumfeld.testing.helpers.polling import POLL_S, blocked_loop_hint, poll
-from blumfeld.testing.helpers.suggestions import unknown_group_hint, unknown_topic_message
-from blumfeld.testing.watching import Watch
+from blumfeld.testing.watching import Watch, WatchThroughConsume
 
 if TYPE_CHECKING:
     from blumfeld.client.admin.transactions import Transaction
@@ -38,6 +35,7 @@ if TYPE_CHECKING:
     from blumfeld.schemas.serde import Serde
     from blumfeld.testing.aio import Aio
     from blumfeld.testing.cluster import Cluster
+    from blumfeld.testing.cluster_state import ClusterState
     from blumfeld.testing.helpers.matching.records import Expected, ExpectedHeaders
     from blumfeld.testing.registry import DecodedRecord, SchemaRegistry
     from blumfeld.testing.transactions import OpenTransaction
@@ -45,8 +43,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 DEFAULT_TIMEOUT_S = 15.0
-UNKNOWN_TOPIC_S = 1.0
-"""How long to wait for an unknown topic to appear, because a new topic's metadata takes time to propagate."""
 ASSERTION_TIMEOUT_S = 5.0
 
 _MAX_AHEAD_MS = 3_600_000
@@ -90,10 +86,9 @@ class Kafka:
         self._env = Env.real()
         self._created: set[str] = set()
         self._produced_to: set[str] = set()
-        self._read_topics: set[str] = set()
-        """The topics that were consumed or searched by an assertion."""
         self._controlled: Cluster | None = None
         self._connect()
+        self._connection = Connection(self._env, self._cluster, self._run, self._timeout_s)
 
     @real_files()
     def _connect(self) -> None:
@@ -126,7 +121,8 @@ class Kafka:
             The new client, which the caller must close.
         """
         client = Kafka(self.bootstrap_servers, timeout_s=timeout_s, security=self._security, registry=self._registry)
-        client._controlled = self._controlled
+        attach(client, self._controlled, self._connection.cluster)
+        client._connection.scope = self._connection.scope
         return client
 
     @property
@@ -259,7 +255,7 @@ class Kafka:
         Raises:
             RequestFailed: If the topic does not exist.
         """
-        self._run(self._with_topic(name, self._cluster.delete_topic(name)))
+        self._run(self._connection.with_topic(name, self._cluster.delete_topic(name)))
         self._created.discard(name)
         self._produced_to.discard(name)
 
@@ -269,7 +265,8 @@ class Kafka:
         The `_schemas` topic is also omitted if the `Cluster` runs its own schema registry.
         """
         found = self._run(self._cluster.metadata())
-        hidden = SCHEMAS_TOPIC if self._controlled and self._controlled._registry else None
+        cluster = self._connection.cluster
+        hidden = SCHEMAS_TOPIC if cluster and cluster.registry else None
         return sorted(t.name for t in found.topics if not t.is_internal and t.name is not None and t.name != hidden)
 
     def created_topics(self) -> list[str]:
@@ -278,19 +275,23 @@ class Kafka:
 
     def leaders(self, topic: str) -> dict[int, int]:
         """Return the leader's node ID for each partition of a topic, with -1 for a partition without a leader."""
-        found = self._run(self._with_topic(topic, self._cluster.topic(topic, leading=())))
+        found = self._run(self._connection.with_topic(topic, self._cluster.topic(topic, leading=())))
         return {p.partition_index: p.leader_id for p in found.partitions}
 
     def isr(self, topic: str, partition: int = 0) -> list[int]:
         """Return the sorted node IDs of a partition's in-sync replicas."""
-        found = self._run(self._with_topic(topic, self._cluster.topic(topic, leading=())))
+        found = self._run(self._connection.with_topic(topic, self._cluster.topic(topic, leading=())))
         return sorted(next(p.isr_nodes for p in found.partitions if p.partition_index == partition))
 
     def replicas(self, topic: str, partition: int = 0) -> list[int]:
         """Return the node IDs of a partition's replicas. The first one is the preferred leader."""
         from blumfeld.client.admin.leaders import Leaders
 
-        return list(self._run(self._with_topic(topic, Leaders(self._cluster).describe(topic, partition))).replica_nodes)
+        return list(
+            self._run(
+                self._connection.with_topic(topic, Leaders(self._cluster).describe(topic, partition))
+            ).replica_nodes
+        )
 
     def move_leader(self, topic: str, partition: int = 0, *, to: int) -> None:
         """Move a partition's leadership to another in-sync replica, and wait until the metadata shows the change.
@@ -306,8 +307,8 @@ class Kafka:
         """
         from blumfeld.client.admin.leaders import Leaders
 
-        self._run(self._with_topic(topic, Leaders(self._cluster).move(topic, partition, to)))
-        self._wait(
+        self._run(self._connection.with_topic(topic, Leaders(self._cluster).move(topic, partition, to)))
+        self._connection.wait(
             lambda: self.leaders(topic)[partition] == to, f"broker {to} leads {topic}-{partition}", None, lambda: ""
         )
 
@@ -327,7 +328,7 @@ class Kafka:
         from blumfeld.client.admin.leaders import UNCLEAN, Leaders
 
         leaders = Leaders(self._cluster)
-        self._run(self._with_topic(topic, leaders.elect(topic, partition, UNCLEAN)))
+        self._run(self._connection.with_topic(topic, leaders.elect(topic, partition, UNCLEAN)))
         return self._run(leaders.epoch_start_offset(topic, partition))
 
     # --- Records ---
@@ -413,7 +414,7 @@ class Kafka:
         This method checks whether the topic already exists, so call it before the produce request is sent.
         """
         if topic not in self._produced_to:
-            if await self._is_unknown(topic):
+            if await self._connection.is_unknown(topic):
                 self._created.add(topic)
             self._produced_to.add(topic)
 
@@ -511,12 +512,12 @@ class Kafka:
         __tracebackhide__ = True
         partition = None if partition is None else arguments.number("partition", partition)
         offset = None if offset is None else arguments.number("offset", offset)
-        watch = Watch(self, topic, partition, offset, read_committed=read_committed)
+        watch = Watch(self._connection, topic, partition, offset, read_committed=read_committed)
         if count is not None:
             records = self._wait_for_records(topic, watch, arguments.count("count", count), timeout)
         else:
             if timeout is not None:
-                poll(lambda: False, arguments.seconds("timeout", timeout))
+                self._connection.poll(lambda: False, arguments.seconds("timeout", timeout))
             watch.read()
             if watch.missing_topic is not None:
                 raise watch.missing_topic
@@ -534,7 +535,7 @@ class Kafka:
 
     def _wait_for_records(self, topic: str, watch: Watch, count: int, timeout: Seconds | None) -> list[Consumed]:
         __tracebackhide__ = True
-        self._wait(
+        self._connection.wait(
             lambda: watch.check(lambda: watch.missing_topic is None and len(watch.records) >= count),
             f"{topic} has {count} record(s)",
             timeout,
@@ -557,7 +558,7 @@ class Kafka:
             RequestFailed: If the topic does not exist.
         """
         timestamp_ms = arguments.timestamp(timestamp)
-        return self._run(self._with_topic(topic, Consumer(self._cluster).offsets(topic, None, timestamp_ms)))
+        return self._run(self._connection.with_topic(topic, Consumer(self._cluster).offsets(topic, None, timestamp_ms)))
 
     @overload
     def assert_produced(
@@ -651,7 +652,7 @@ class Kafka:
             quiet_s = max(quiet_s, timeout_s)
         matcher = Matcher(value, key, headers, self._serde, partial=partial, decode=decode)
         found = assert_produced(
-            self, topic, matcher, times=times, timeout_s=timeout_s, quiet_s=quiet_s, read_committed=read_committed
+            self, self._watch(topic, read_committed), matcher, times=times, timeout_s=timeout_s, quiet_s=quiet_s
         )
         return [decode_record(self._serde, record) for record in found] if decode else found
 
@@ -690,12 +691,18 @@ class Kafka:
 
         timeout_s = arguments.seconds("timeout", timeout)
         matcher = Matcher(value, key, headers, self._serde, partial=partial, decode=decode)
-        assert_not_produced(self, topic, matcher, timeout_s=timeout_s, read_committed=read_committed)
+        assert_not_produced(self, self._watch(topic, read_committed), matcher, timeout_s=timeout_s)
+
+    def _watch(self, topic: str, read_committed: bool) -> Watch:
+        """Return a watch of the records that `consume` returns, also if a subclass filters or decrypts them."""
+        if self.consume == self._original_consume:
+            return Watch(self._connection, topic, read_committed=read_committed)
+        return WatchThroughConsume(self, self._connection, topic, read_committed=read_committed)
 
     # --- Groups ---
 
     def assert_committed(
-        self, group: str, topic: str, offset: int | None = None, *, partition: int = 0, timeout: Seconds = 5
+        self, group: str, topic: str, offset: int | None = None, *, partition: int = 0, timeout: Seconds | None = None
     ) -> int:
         """Assert that a group has committed an offset for a partition, waiting for the commit if necessary.
 
@@ -714,11 +721,9 @@ class Kafka:
             AssertionError: If the committed offset differs. The message lists the group's committed offsets.
         """
         __tracebackhide__ = True
-        from blumfeld.testing.assertions import assert_committed
+        return group_progress.assert_committed(self, self._connection, group, topic, offset, partition, timeout)
 
-        return assert_committed(self, group, topic, offset, partition, arguments.seconds("timeout", timeout))
-
-    def assert_consumed(self, group: str, topic: str, *, timeout: Seconds = ASSERTION_TIMEOUT_S) -> None:
+    def assert_consumed(self, group: str, topic: str, *, timeout: Seconds | None = None) -> None:
         """Assert that a group has committed offsets past all records of a topic, waiting if necessary.
 
         All partitions are checked. Transaction markers and aborted records are ignored.
@@ -733,9 +738,7 @@ class Kafka:
             RequestFailed: If the topic does not exist.
         """
         __tracebackhide__ = True
-        from blumfeld.testing.assertions import assert_consumed
-
-        assert_consumed(self, group, topic, arguments.seconds("timeout", timeout))
+        group_progress.assert_consumed(self, self._connection, group, topic, timeout)
 
     def groups(self) -> list[Summary]:
         """Return a summary of every group, with the attributes `group_id`, `state`, `members` and `lag`."""
@@ -767,8 +770,7 @@ class Kafka:
                 group's state.
         """
         __tracebackhide__ = True
-        description = f"group {group} has {members} assigned member(s)"
-        self._wait_for_status(lambda: waiting.assigned(self._cluster, group, members), group, description, timeout)
+        group_progress.wait_for_assignment(self._connection, group, members, timeout)
 
     def wait_until_consumed(self, group: str, topic: str, *, timeout: Seconds | None = None) -> None:
         """Wait until a group has committed offsets past all records that a topic has at the time of the call.
@@ -784,10 +786,7 @@ class Kafka:
             TimeoutError: If the group does not commit the records in time. The message shows the group's progress.
         """
         __tracebackhide__ = True
-        ends = self.offsets(topic)
-        description = f"group {group} has committed the end offsets {ends} of {topic}"
-        progress = waiting.Progress(self._cluster, topic)
-        self._wait_for_status(lambda: progress.consumed(group, ends), group, description, timeout, progress.forget)
+        group_progress.wait_until_consumed(self, self._connection, group, topic, timeout)
 
     def wait_until(
         self, condition: Callable[[], object], what: str = "the condition holds", timeout: Seconds | None = None
@@ -804,80 +803,7 @@ class Kafka:
             TypeError: If `condition` is a coroutine function.
         """
         __tracebackhide__ = True
-        self._wait(condition, what, timeout, lambda: "")
-
-    def _wait_for_status(
-        self,
-        check: Callable[[], Coroutine[Any, Any, waiting.Observation]],
-        group: str,
-        description: str,
-        timeout: Seconds | None,
-        before_last: Callable[[], None] = lambda: None,
-    ) -> None:
-        __tracebackhide__ = True
-        status = waiting.Observation(False, "")
-
-        def is_satisfied() -> bool:
-            nonlocal status
-            status = self._run(check())
-            return status.is_met
-
-        self._wait(
-            is_satisfied, description, timeout, lambda: status.observed + self._similar_groups(group), before_last
-        )
-
-    def _wait(
-        self,
-        condition: Callable[[], object],
-        description: str,
-        timeout: Seconds | None,
-        get_details: Callable[[], str],
-        before_last: Callable[[], None] = lambda: None,
-    ) -> None:
-        __tracebackhide__ = True
-        limit = self._timeout_s if timeout is None else arguments.seconds("timeout", timeout)
-        if not (found := poll(condition, limit, before_last)):
-            parts = [f"Timed out after {limit:g} s waiting until {description}", get_details(), blocked_loop_hint()]
-            raise TimeoutError("; ".join(filter(None, parts)))
-        if inspect.iscoroutine(found):
-            found.close()
-            raise TypeError(f"wait_until: expected a regular function, got the coroutine function {condition!r}")
-
-    # --- Shared helpers ---
-
-    async def _with_topic(self, topic: str, request: Coroutine[Any, Any, T]) -> T:
-        """Wait briefly for a topic to exist, then await `request` and return its result.
-
-        If the topic does not appear, raise `RequestFailed` with suggestions of similar topic names.
-        """
-        deadline = self._env.clock.monotonic() + UNKNOWN_TOPIC_S
-        try:
-            while await self._is_unknown(arguments.text("topic", topic)):
-                if self._env.clock.monotonic() > deadline:
-                    raise RequestFailed(
-                        ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"topic {topic}", await self._unknown_topic_message(topic)
-                    )
-                await asyncio.sleep(POLL_S)
-        except BaseException:
-            request.close()
-            raise
-        return await request
-
-    async def _is_unknown(self, topic: str) -> bool:
-        found = await self._cluster.retry(lambda: self._cluster.metadata([topic]))
-        return bool(found.topics[0].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-
-    async def _unknown_topic_message(self, topic: str) -> str:
-        names = [t.name for t in (await self._cluster.metadata()).topics if t.name is not None and not t.is_internal]
-        return unknown_topic_message(topic, names)
-
-    def _similar_groups(self, group: str) -> str:
-        """Return the end of a failure message, with suggestions if a group does not exist."""
-        try:
-            names = [listed.group_id for listed in self._run(Groups(self._cluster).listed())]
-        except (ClientError, TimeoutError):  # the failure itself matters more than the hint
-            return ""
-        return unknown_group_hint(group, names)
+        self._connection.wait(condition, what, timeout, lambda: "")
 
     def _run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the client's thread and return its result."""
@@ -886,3 +812,15 @@ class Kafka:
     # Earlier names, kept for compatibility.
     another = with_timeout
     made_topics = created_topics
+
+
+def attach(kafka: Kafka, cluster: Cluster | None, state: ClusterState | None) -> None:
+    """Make a client belong to a cluster, or to none if its brokers are external."""
+    kafka._controlled, kafka._connection.cluster = cluster, state
+    if state is not None:
+        kafka._connection.scope = state.scope
+
+
+def connection_of(kafka: Kafka) -> Connection:
+    """Return a client's connection. It is no public attribute, because subclasses may use any name."""
+    return kafka._connection

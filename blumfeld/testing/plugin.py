@@ -136,6 +136,8 @@ def pytest_configure(config: pytest.Config) -> None:
     summary = SummarySection(config, "blumfeld_warnings", "Kafka warnings")
     notices.summaries.append(summary.add)
     config.add_cleanup(lambda: notices.summaries.remove(summary.add))
+    notices.note_takers.append(notes.add_for_first_test)
+    config.add_cleanup(lambda: notices.note_takers.remove(notes.add_for_first_test))
     for mark in marks.MARKS:
         config.addinivalue_line(
             "markers",
@@ -384,7 +386,7 @@ def blumfeld_registry(request: pytest.FixtureRequest) -> Iterator[SchemaRegistry
     names an external registry, the cleanup only deletes the subjects that this client's `register` method created.
     """
     from blumfeld.launch.processes import registry_environment as variables
-    from blumfeld.testing.registry import SchemaRegistry
+    from blumfeld.testing.registry import SchemaRegistry, deleting_new_subjects
 
     kafka: Kafka = short_names.fixture_value(request, "blumfeld")
     option = request.config.option
@@ -403,7 +405,7 @@ def blumfeld_registry(request: pytest.FixtureRequest) -> Iterator[SchemaRegistry
         ca_file=os.environ.get(variables.CA_FILE),
         cert_file=os.environ.get(variables.CERT_FILE),
     )
-    with registry._deleting_new_subjects():
+    with deleting_new_subjects(registry):
         yield registry
 
 

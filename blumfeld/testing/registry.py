@@ -159,21 +159,6 @@ class SchemaRegistry:
             raise ValueError(f"cannot decode {data!r:.60}: it does not start with a schema ID registered in {self!r}")
         return decoded.value
 
-    @contextmanager
-    def _deleting_new_subjects(self) -> Iterator[None]:
-        """Track the subjects that `register` creates in a `with` block, and delete them when it ends.
-
-        The newest are deleted first, because they may reference older ones.
-        """
-        self._created = []
-        try:
-            yield
-        finally:
-            for subject in reversed(self._created):
-                with suppress(RegistryError):  # the test has deleted it, or another subject refers to it
-                    self.delete_subject(subject)
-            self._created = None
-
     def _encode_messages(self, topic: str, messages: Sequence[Message | WireMessage]) -> list[Message | WireMessage]:
         """Encode keys and values with the topic's latest schemas, if it has any. Bytes and None are left unchanged."""
         encoders: dict[tuple[str, str], Encoder | None] = {}
@@ -220,6 +205,22 @@ class SchemaRegistry:
         return DecodedRecord(
             record.topic, record.partition, record.offset, record.timestamp, headers=record.headers, raw=record, **found
         )
+
+
+@contextmanager
+def deleting_new_subjects(registry: SchemaRegistry) -> Iterator[None]:
+    """Track the subjects that `register` creates in a `with` block, and delete them when it ends.
+
+    The newest are deleted first, because they may reference older ones.
+    """
+    registry._created = []
+    try:
+        yield
+    finally:
+        for subject in reversed(registry._created):
+            with suppress(RegistryError):  # the test has deleted it, or another subject refers to it
+                registry.delete_subject(subject)
+        registry._created = None
 
 
 def _warn(text: str) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
@@ -14,7 +14,7 @@ from blumfeld.testing.helpers.notices import warn_without_failing
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
-    from blumfeld.testing.cluster import Cluster
+    from blumfeld.testing.connection import Connection
 
 TIME_LIMIT_S: Final = 2.0
 MAX_NAMED_TOPICS: Final = 5
@@ -23,30 +23,37 @@ MAX_NAMED_TOPICS: Final = 5
 class RecordLoss:
     """The records that a cluster without lasting data held when it stopped.
 
+    Args:
+        connect: Returns a connection to the cluster, or None if a broker is stopped or paused.
+        is_in_memory: Whether the data is lost at every restart, and not only after `Cluster.stop`.
+        is_enabled: Whether to measure and warn at all.
+
     Attributes:
         held: The end offsets of the topics that had records, or None if the brokers could not be asked.
     """
 
-    def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
+    def __init__(self, connect: Callable[[], Connection | None], *, is_in_memory: bool, is_enabled: bool) -> None:
+        self._connect = connect
+        self._is_in_memory = is_in_memory
+        self._is_enabled = is_enabled
         self.held: dict[str, dict[int, int]] | None = None
         self._seeded: dict[str, dict[int, int]] = {}
         self._only: Collection[str] | None = None
 
     def measure(self) -> None:
         """Note which topics have records. If the brokers are stopped or paused, the earlier result still applies."""
-        if self._cluster._is_serving:
-            self.held = self._read()
+        if self._is_enabled and (connection := self._connect()):
+            self.held = _read(connection)
+
+    def before_outage(self) -> None:
+        """Measure the records if they cannot survive a broker's stop."""
+        if self._is_in_memory:
+            self.measure()
 
     def on_seeded(self) -> None:
         """Note the records of the seed, which `Cluster.start` writes again."""
-        self._seeded = self._read() or {}
-
-    def _read(self) -> dict[str, dict[int, int]] | None:
-        with suppress(ClientError, OSError, RuntimeError):  # RuntimeError: a test has closed the client
-            kafka = self._cluster.kafka
-            return kafka._run(_end_offsets(kafka._cluster))
-        return None
+        if self._is_enabled and (connection := self._connect()):
+            self._seeded = _read(connection) or {}
 
     @contextmanager
     def limited_to(self, topics: Collection[str]) -> Iterator[None]:
@@ -59,6 +66,8 @@ class RecordLoss:
 
     def warn(self, *, reseeds: bool) -> None:
         """Warn that the cluster restarts empty, unless it is known to lose no record."""
+        if not self._is_enabled:
+            return
         held, self.held = self.held, None
         lost = self._only
         if held is not None:
@@ -71,7 +80,7 @@ class RecordLoss:
             records = f"the records of {', '.join(sorted(lost)[:MAX_NAMED_TOPICS])}{more}"
         else:
             return
-        if self._cluster._is_in_memory:
+        if self._is_in_memory:
             warn_without_failing(
                 f"the broker restarted empty, so assertions no longer see {records}. To keep the data, pass "
                 "keep_data=True to @pytest.mark.kafka or Cluster. If the loss is intended, pass keep_data=False"
@@ -81,6 +90,12 @@ class RecordLoss:
                 f"the cluster restarted empty, because stop() deleted {records}. Call kill() or restart() instead, or "
                 "pass keep_data=True to @pytest.mark.kafka or Cluster"
             )
+
+
+def _read(connection: Connection) -> dict[str, dict[int, int]] | None:
+    with suppress(ClientError, OSError, RuntimeError):  # RuntimeError: a test has closed the client
+        return connection.run(_end_offsets(connection.client))
+    return None
 
 
 async def _end_offsets(client: ClusterClient) -> dict[str, dict[int, int]]:

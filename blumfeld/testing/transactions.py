@@ -13,6 +13,7 @@ from blumfeld.testing.helpers.arguments import Headers, Key, Message, Timestamp,
 if TYPE_CHECKING:
     from types import TracebackType
 
+    from blumfeld.client.admin.transactions import Transaction
     from blumfeld.client.producer.transactional import TransactionalProducer
     from blumfeld.client.producing import Message as WireMessage
 
@@ -121,3 +122,9 @@ class OpenTransaction:
     async def _end(self, *, committed: bool) -> None:
         await self._producer.end(committed=committed)
         await self._wait_for_end(self.transactional_id)
+
+
+def format_transaction(transaction: Transaction) -> str:
+    """Format an open transaction as one line."""
+    partitions = ", ".join(f"{topic}-{index}" for topic, index in transaction.partitions) or "no partition"
+    return f"open transaction {transaction.name} ({transaction.state}) blocks read_committed consumers of {partitions}"

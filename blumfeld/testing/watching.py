@@ -8,7 +8,7 @@ therefore read again from the start.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from blumfeld.client.consumer.cursor import Cursor
 from blumfeld.client.errors import RequestFailed
@@ -16,7 +16,7 @@ from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
     from blumfeld.client.consumer.consumer import Consumed
-    from blumfeld.testing.kafka import Kafka
+    from blumfeld.testing.connection import Connection
 
 
 class Watch:
@@ -30,13 +30,19 @@ class Watch:
     """
 
     def __init__(
-        self, kafka: Kafka, topic: str, partition: int | None = None, offset: int | None = None, *, read_committed: bool
+        self,
+        connection: Connection,
+        topic: str,
+        partition: int | None = None,
+        offset: int | None = None,
+        *,
+        read_committed: bool,
     ) -> None:
-        kafka._read_topics.add(topic)
-        self._kafka = kafka
-        self._topic = topic
-        self._read_committed = read_committed
-        self._cursor = Cursor(kafka._cluster, topic, partition, offset, read_committed=read_committed)
+        connection.read_topics.add(topic)
+        self.connection = connection
+        self.topic = topic
+        self.read_committed = read_committed
+        self._cursor = Cursor(connection.client, topic, partition, offset, read_committed=read_committed)
         self.records: list[Consumed] = []
         self.latest: list[Consumed] = []
         self.is_fresh = False
@@ -63,7 +69,7 @@ class Watch:
 
     def _read_next(self) -> tuple[list[Consumed], bool]:
         __tracebackhide__ = True
-        return self._kafka._run(self._kafka._with_topic(self._topic, self._cursor.read()))
+        return self.connection.run(self.connection.with_topic(self.topic, self._cursor.read()))
 
     def check(self, condition: Callable[[], bool]) -> bool:
         """Read the new records and return whether `condition` holds. Only a fresh read can make the result true."""
@@ -77,13 +83,19 @@ class Watch:
         return condition()
 
 
-class _WatchThroughConsume(Watch):
+class Consuming(Protocol):
+    """A client whose `consume` method a subclass or a patch may have replaced."""
+
+    def consume(self, topic: str, *, read_committed: bool = False) -> list[Consumed]: ...
+
+
+class WatchThroughConsume(Watch):
+    """A watch that calls a client's `consume` method for each read."""
+
+    def __init__(self, kafka: Consuming, connection: Connection, topic: str, *, read_committed: bool) -> None:
+        super().__init__(connection, topic, read_committed=read_committed)
+        self._kafka = kafka
+
     def _read_next(self) -> tuple[list[Consumed], bool]:
         __tracebackhide__ = True
-        return self._kafka.consume(self._topic, read_committed=self._read_committed), True
-
-
-def watch_for_assertion(kafka: Kafka, topic: str, *, read_committed: bool) -> Watch:
-    """Return a watch of the records that `kafka.consume` returns, also if a subclass filters or decrypts them."""
-    is_overridden = kafka.consume != kafka._original_consume
-    return (_WatchThroughConsume if is_overridden else Watch)(kafka, topic, read_committed=read_committed)
+        return self._kafka.consume(self.topic, read_committed=self.read_committed), True

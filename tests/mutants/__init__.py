@@ -42,6 +42,7 @@ SUBJECTS = {
             "blumfeld/client/consumer/blocked.py",
             "blumfeld/client/waiting.py",
             "blumfeld/testing/assertions.py",
+            "blumfeld/testing/group_progress.py",
             "blumfeld/testing/helpers/matching/*.py",
             "blumfeld/testing/helpers/polling.py",
             "blumfeld/testing/watching.py",

@@ -41,7 +41,7 @@ def test_message_class_of_the_released_client_is_accepted(kafka: Kafka) -> None:
 
 def test_misspelled_topic_error_suggests_similar_names(kafka: Kafka, monkeypatch: pytest.MonkeyPatch) -> None:
     """The error must be raised long before the client's general timeout."""
-    monkeypatch.setattr("blumfeld.testing.kafka.UNKNOWN_TOPIC_S", 0.1)
+    monkeypatch.setattr("blumfeld.testing.connection.UNKNOWN_TOPIC_S", 0.1)
     name = kafka.topic(unique_name("invoices"))
     misspelt = name.replace("invoices", "invocies")
     with Kafka(kafka.bootstrap_servers, timeout_s=3600) as patient:

@@ -8,29 +8,29 @@ from typing import TYPE_CHECKING, Protocol
 from weakref import WeakSet
 
 if TYPE_CHECKING:
-    from blumfeld.testing.cluster import BrokerHandle
+    from blumfeld.testing.faults.targets import Broker
 
 
 class Observer(Protocol):
     """An object that is notified when a broker is ready or about to stop. It may get an event more than once."""
 
-    def broker_ready(self, broker: BrokerHandle) -> None: ...
+    def broker_ready(self, broker: Broker) -> None: ...
 
-    def broker_stopping(self, broker: BrokerHandle) -> None: ...
+    def broker_stopping(self, broker: Broker) -> None: ...
 
 
-_ready: WeakSet[BrokerHandle] = WeakSet()
+_ready: WeakSet[Broker] = WeakSet()
 _observers: list[Observer] = []
 
 
-def ready(broker: BrokerHandle) -> None:
+def ready(broker: Broker) -> None:
     """Notify the observers that a broker is ready to serve clients."""
     _ready.add(broker)
     for observer in _observers:
         observer.broker_ready(broker)
 
 
-def stopping(broker: BrokerHandle) -> None:
+def stopping(broker: Broker) -> None:
     """Notify the observers that a broker is about to be stopped or killed."""
     _ready.discard(broker)
     for observer in _observers:

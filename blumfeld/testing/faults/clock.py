@@ -12,13 +12,13 @@ from blumfeld.testing.faults.undo import UndoHandle
 from blumfeld.testing.helpers import arguments
 
 if TYPE_CHECKING:
-    from blumfeld.testing.cluster import Cluster
+    from blumfeld.testing.faults.targets import HasBrokers
     from blumfeld.testing.helpers.arguments import Seconds
 
 READ_TIMEOUT_S = 2.0
 
 
-def adjusted_time_ms(cluster: Cluster) -> int | None:
+def adjusted_time_ms(cluster: HasBrokers) -> int | None:
     """Return the brokers' time in Unix milliseconds if their clock is frozen or advanced.
 
     Return None if the clock shows real time or no broker responds. The time is not cached, because the clock can also
@@ -41,7 +41,7 @@ class Clock:
     Without a `with` block, the clock returns to real time at the end of the pytest test.
     """
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: HasBrokers) -> None:
         self._cluster = cluster
 
     def freeze(self) -> UndoHandle:

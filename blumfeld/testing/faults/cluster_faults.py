@@ -17,10 +17,10 @@ from blumfeld.testing.faults.undo import UndoHandle
 from blumfeld.testing.helpers import arguments
 
 if TYPE_CHECKING:
-    from blumfeld.testing.cluster import BrokerHandle, Cluster
+    from blumfeld.testing.faults.targets import Broker, HasBrokers, HasClient
     from blumfeld.testing.helpers.arguments import Seconds
 
-ControlCall = tuple["BrokerHandle", str, dict[str, Any]]
+ControlCall = tuple["Broker", str, dict[str, Any]]
 """One control port call: a broker, an endpoint and the endpoint's arguments."""
 
 
@@ -29,7 +29,7 @@ def inject(description: str, calls: Iterable[ControlCall]) -> UndoHandle:
 
     If a call fails, the earlier calls are undone.
     """
-    injected: list[tuple[BrokerHandle, str]] = []
+    injected: list[tuple[Broker, str]] = []
 
     def end() -> None:
         for broker, fault_id in reversed(injected):
@@ -47,7 +47,7 @@ def inject(description: str, calls: Iterable[ControlCall]) -> UndoHandle:
     return handle
 
 
-def list_faults(cluster: Cluster) -> list[dict[str, Any]]:
+def list_faults(cluster: HasBrokers) -> list[dict[str, Any]]:
     """Return the link, disk and ISR faults of all running brokers."""
     return [
         {"broker": item.id, **found}
@@ -56,7 +56,7 @@ def list_faults(cluster: Cluster) -> list[dict[str, Any]]:
     ]
 
 
-def cut(cluster: Cluster, one: int, other: int, *, one_way: bool) -> UndoHandle:
+def cut(cluster: HasBrokers, one: int, other: int, *, one_way: bool) -> UndoHandle:
     """Block requests and responses between two brokers, or only from `one` to `other` if `one_way` is set."""
     first, second = cluster.brokers[one], cluster.brokers[other]
     lost: tuple[dict[str, Any], dict[str, Any]] = ({"lost": "requests"}, {"lost": "answers"}) if one_way else ({}, {})
@@ -66,7 +66,7 @@ def cut(cluster: Cluster, one: int, other: int, *, one_way: bool) -> UndoHandle:
     )
 
 
-def isolate(cluster: Cluster, broker: int) -> UndoHandle:
+def isolate(cluster: HasBrokers, broker: int) -> UndoHandle:
     """Cut the links between one broker and all others."""
     isolated = cluster.brokers[broker]
     others = [item for item in running_brokers(cluster) if item is not isolated]
@@ -76,7 +76,7 @@ def isolate(cluster: Cluster, broker: int) -> UndoHandle:
     )
 
 
-def delay(cluster: Cluster, one: int, other: int, seconds: Seconds) -> UndoHandle:
+def delay(cluster: HasBrokers, one: int, other: int, seconds: Seconds) -> UndoHandle:
     """Delay the requests between two brokers in both directions."""
     delay_s = arguments.seconds("seconds", seconds)
     first, second = cluster.brokers[one], cluster.brokers[other]
@@ -89,7 +89,7 @@ def delay(cluster: Cluster, one: int, other: int, seconds: Seconds) -> UndoHandl
     )
 
 
-def hold_isr(cluster: Cluster, topic: str, partition: int, isr: Sequence[int]) -> UndoHandle:
+def hold_isr(cluster: HasClient, topic: str, partition: int, isr: Sequence[int]) -> UndoHandle:
     """Restrict a partition's ISR to the given brokers, and return a handle that lifts the restriction.
 
     The excluded followers stop fetching first, so that they cannot rejoin the ISR after the leader removes them.
@@ -101,7 +101,7 @@ def hold_isr(cluster: Cluster, topic: str, partition: int, isr: Sequence[int]) -
     return inject(f"the ISR of {topic}-{partition} is held at {list(isr)}", calls)
 
 
-def move_leader(cluster: Cluster, topic: str, partition: int, to: int) -> UndoHandle:
+def move_leader(cluster: HasClient, topic: str, partition: int, to: int) -> UndoHandle:
     """Move a partition's leadership to the broker `to`, and return a handle that moves it back."""
     kafka = cluster.kafka
     before = kafka.leaders(topic)[partition]
@@ -116,7 +116,7 @@ def move_leader(cluster: Cluster, topic: str, partition: int, to: int) -> UndoHa
     return UndoHandle(f"broker {to} leads {topic}-{partition}", move_back)
 
 
-def active_controller(cluster: Cluster) -> int | None:
+def active_controller(cluster: HasBrokers) -> int | None:
     """Return the active controller's ID if a majority of the brokers agree on it, and otherwise None."""
     found = [item.control.call("node")["active_controller"] for item in running_brokers(cluster) if not item.is_paused]
     return next((item for item in found if item is not None and found.count(item) * 2 > len(cluster.brokers)), None)

@@ -9,7 +9,7 @@ from blumfeld.testing.faults import cluster_faults
 from blumfeld.testing.faults.undo import UndoHandle
 
 if TYPE_CHECKING:
-    from blumfeld.testing.cluster import BrokerHandle
+    from blumfeld.testing.faults.targets import Broker
 
 STOP_TIMEOUT_S = 30.0
 
@@ -17,7 +17,7 @@ STOP_TIMEOUT_S = 30.0
 class Disk:
     """The log directories of one broker, available as `BrokerHandle.disk`."""
 
-    def __init__(self, broker: BrokerHandle) -> None:
+    def __init__(self, broker: Broker) -> None:
         self._broker = broker
 
     def full(self) -> UndoHandle:

@@ -13,7 +13,7 @@ from blumfeld.testing.faults.undo import UndoHandle, is_in_block
 from blumfeld.testing.helpers import arguments
 
 if TYPE_CHECKING:
-    from blumfeld.testing.cluster import BrokerHandle, Cluster
+    from blumfeld.testing.faults.targets import Broker, HasBrokers
 
 _unchecked: deque[Fault] = deque(maxlen=1000)
 """The injected faults that have not yet been checked for whether they affected any request.
@@ -28,7 +28,7 @@ class Fault(UndoHandle):
     The fault is removed when `undo` is called, when its `with` block ends, or at the latest when the pytest test ends.
     """
 
-    def __init__(self, what: str, cluster: Cluster, fault_ids: Mapping[BrokerHandle, str]) -> None:
+    def __init__(self, what: str, cluster: HasBrokers, fault_ids: Mapping[Broker, str]) -> None:
         self._cluster = cluster
         self._fault_ids = fault_ids
         self._counts: dict[str, int] = {}
@@ -74,7 +74,12 @@ class Fault(UndoHandle):
         self._confirmed.update(fault["id"] for fault in found)
 
 
-def add(cluster: Cluster, api: str | Sequence[str], broker: int | None, options: Mapping[str, Any]) -> Fault:
+def is_injected_into(fault: Fault, cluster: object) -> bool:
+    """Return whether a fault was injected into this cluster."""
+    return fault._cluster is cluster
+
+
+def add(cluster: HasBrokers, api: str | Sequence[str], broker: int | None, options: Mapping[str, Any]) -> Fault:
     """Add a request fault to one broker, or to all running brokers if `broker` is None.
 
     If any broker rejects the fault, the fault is removed from the other brokers and `ControlError` is raised.
@@ -87,7 +92,7 @@ def add(cluster: Cluster, api: str | Sequence[str], broker: int | None, options:
             settings[name] = "request"
         elif value is not None:
             settings[name] = getattr(value, "name", value) if name == "error" else value
-    fault_ids: dict[BrokerHandle, str] = {}
+    fault_ids: dict[Broker, str] = {}
     fault = Fault(f"{settings.pop('api') or 'every request'}: {settings}", cluster, fault_ids)
     try:
         for item in running_brokers(cluster, broker):
@@ -110,7 +115,7 @@ def take_unfired() -> list[Fault]:
     return [fault for fault in finished if fault._has_never_fired()]
 
 
-def list_faults(cluster: Cluster) -> list[dict[str, Any]]:
+def list_faults(cluster: HasBrokers) -> list[dict[str, Any]]:
     """Return the request faults of all running brokers."""
     return [{"broker": item.id, **fault} for item in running_brokers(cluster) for fault in item.control.call("faults")]
 
@@ -120,7 +125,7 @@ def join_api_names(apis: str | Sequence[str]) -> str:
     return apis if isinstance(apis, str) else ",".join(apis)
 
 
-def running_brokers(cluster: Cluster, broker: int | None = None) -> list[BrokerHandle]:
+def running_brokers(cluster: HasBrokers, broker: int | None = None) -> list[Broker]:
     """Return the given broker, or all running brokers if `broker` is None. Raises RuntimeError if none is running."""
     if broker is not None:
         return [cluster.brokers[broker]]

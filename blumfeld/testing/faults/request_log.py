@@ -11,7 +11,7 @@ from blumfeld.control.client import ControlError
 from blumfeld.testing.faults.request_faults import join_api_names, running_brokers
 
 if TYPE_CHECKING:
-    from blumfeld.testing.cluster import BrokerHandle, Cluster
+    from blumfeld.testing.faults.targets import Broker, HasBrokers
 
 
 class Request(NamedTuple):
@@ -38,13 +38,13 @@ class Request(NamedTuple):
     took_ms: float | None
 
 
-def start_logging(broker: BrokerHandle) -> None:
+def start_logging(broker: Broker) -> None:
     """Make a broker log requests, and keep those that it has logged."""
     with suppress(ControlError):  # the broker has no control port or is stopping
         broker.control.send("requests", last=0)
 
 
-def clear_requests(cluster: Cluster) -> None:
+def clear_requests(cluster: HasBrokers) -> None:
     """Clear the request log of every running broker, and start logging if necessary."""
     for handle in cluster.brokers.values():
         if handle.is_running:
@@ -53,7 +53,7 @@ def clear_requests(cluster: Cluster) -> None:
 
 
 def list_requests(
-    cluster: Cluster, *, client_id: str | None, api: str | Sequence[str], topic: str | None
+    cluster: HasBrokers, *, client_id: str | None, api: str | Sequence[str], topic: str | None
 ) -> list[Request]:
     """Return the matching requests of all running brokers, oldest first."""
     found = [

@@ -12,10 +12,23 @@ _SKIPPED_PACKAGES: Final = ("blumfeld", "contextlib")
 
 summaries: list[Callable[[str], None]] = []
 """For each pytest run in this process, the function that adds a warning to its terminal summary."""
+note_takers: list[Callable[[str, str], None]] = []
+"""For each pytest run in this process, the function that adds a note with its key to the terminal summary."""
 
 
 class AssertionWarning(UserWarning):
     """The warning that a test may pass by mistake, because of an assertion or the way it uses its cluster."""
+
+
+def note(text: str, key: str) -> None:
+    """Report that the current test may pass by mistake, without changing its result.
+
+    pytest's summary shows the first note with each key, after the name of its test. Outside pytest, the note is logged.
+    """
+    if note_takers:
+        note_takers[-1](text, key)
+    else:
+        logging.getLogger("blumfeld.testing").info("%s", text)
 
 
 def warn(text: str) -> None:

@@ -36,3 +36,8 @@ def blocked_loop_hint() -> str:
     except RuntimeError:
         return ""
     return "this wait blocked the event loop: in a coroutine, await the same method of `kafka.aio` instead"
+
+
+def timed_out(message: str) -> AssertionError:
+    """Return the error of an assertion that has waited in vain."""
+    return AssertionError(f"{message}\n{blocked_loop_hint()}".rstrip())

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from blumfeld.client.errors import RequestFailed
 from blumfeld.registry import SCHEMAS_TOPIC
 from blumfeld.testing.isolation import registry_cleanup
-
-if TYPE_CHECKING:
-    from blumfeld.testing.kafka import Kafka
+from blumfeld.testing.kafka import Kafka, connection_of
 
 
 class Baseline:
@@ -21,9 +18,9 @@ class Baseline:
     """
 
     def __init__(self, kafka: Kafka) -> None:
-        self._cluster = kafka._controlled
+        self._cluster = connection_of(kafka).cluster
         self.topics = self._list_topics(kafka)
-        has_schemas = self._cluster and (self._cluster._registry or SCHEMAS_TOPIC in self.topics)
+        has_schemas = self._cluster and (self._cluster.registry or SCHEMAS_TOPIC in self.topics)
         self._schemas = registry_cleanup.save(kafka) if has_schemas else None
 
     def _list_topics(self, kafka: Kafka) -> set[str]:
@@ -43,7 +40,7 @@ class Baseline:
 
     def restore(self, kafka: Kafka) -> set[str]:
         """Restore the schemas, delete the other topics, and return the names of those topics."""
-        if self._cluster and self._cluster._registry:
+        if self._cluster and self._cluster.registry:
             registry_cleanup.restore(kafka, self._schemas)
         created = self._list_topics(kafka) - self.topics
         for name in created:

@@ -10,9 +10,9 @@ The rule: a test sees no record of an earlier test, and a running service receiv
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.control.client import ControlError
 from blumfeld.env.unpatched import real_files
@@ -20,24 +20,19 @@ from blumfeld.launch.cluster_control.snapshots import restore
 from blumfeld.testing.helpers.polling import blocked_loop_hint, poll
 from blumfeld.testing.isolation import leaked_state
 from blumfeld.testing.isolation.baseline import Baseline
+from blumfeld.testing.kafka import Kafka, connection_of
 
 if TYPE_CHECKING:
-    from blumfeld.testing.cluster import BrokerHandle, Cluster
-    from blumfeld.testing.kafka import Kafka
+    from blumfeld.testing.broker_handle import BrokerHandle
+    from blumfeld.testing.cluster_state import ClusterState
+    from blumfeld.testing.connection import Connection
+    from blumfeld.testing.isolation.shared_cluster import SharedCluster
+    from blumfeld.testing.restarts import RecordLoss
 
 SNAPSHOT: Final = "pytest-baseline"
 MAX_NOTIFICATION_WAIT_S: Final = 20.0
 MAX_REJOIN_WAIT_S: Final = 2.0
 """The time for a notified consumer to rejoin. A consumer that is not polled neither rejoins nor fetches."""
-
-
-def attach(kafka: Kafka, cluster: Cluster | None) -> None:
-    """Prepare a shared client for a new test. `cluster` is None if the client's cluster is external."""
-    kafka._controlled = cluster
-    kafka.registry = cluster._own_registry() if cluster else None
-    kafka._read_topics.clear()
-    if cluster and kafka.registry:
-        cluster._refresh_registry()
 
 
 class Isolation:
@@ -49,8 +44,13 @@ class Isolation:
         lost_fixture_topics: The topics that were created before `use`, and then deleted while they had a consumer.
     """
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(
+        self, cluster: SharedCluster, state: ClusterState, loss: RecordLoss, recreate: Callable[[], None]
+    ) -> None:
         self.cluster = cluster
+        self.state = state
+        self._loss = loss
+        self._recreate = recreate
         self.keeps_schema_ids = False
         self.is_shared = False
         self.lost_fixture_topics: set[str] = set()
@@ -72,9 +72,9 @@ class Isolation:
     def share(self, *, needs_reset: bool) -> None:
         """Record the cluster's initial state, before its first test."""
         self.is_shared = self.keeps_schema_ids = True
-        self._initial_offsets = leaked_state.end_offsets(self.cluster)
+        self._initial_offsets = leaked_state.end_offsets(self._serving())
         self._lasting_offsets = dict(self._initial_offsets)
-        self._call_brokers("state/created")
+        self.state.call_brokers("state/created")
         if needs_reset:
             self._save()
 
@@ -82,10 +82,14 @@ class Isolation:
         with suppress(ControlError):  # `reset` then starts the cluster again
             self.cluster.snapshot(SNAPSHOT)
 
-    def record_creation_times(self, broker: BrokerHandle) -> None:
-        """Make a broker record when topics are created, for `begin_test`."""
-        with suppress(ControlError):  # its control port is disabled
-            broker.control.send("state/created")
+    def on_restarted(self, broker: BrokerHandle) -> None:
+        """Make a restarted broker record when topics are created, for `begin_test`."""
+        if self.is_shared:
+            with suppress(ControlError):  # its control port is disabled
+                broker.control.send("state/created")
+
+    def _serving(self) -> Connection | None:
+        return connection_of(self.cluster.kafka) if self.state.is_serving else None
 
     def begin_test(self, owned_periods_ms: Sequence[tuple[int, int]] = ()) -> None:
         """Record the baseline, unless it exists.
@@ -101,7 +105,7 @@ class Isolation:
         if self._baseline is None:
             self._baseline = self._read_state()
             if self._baseline and owned_periods_ms:
-                times = self._call_brokers("state/created")
+                times = self.state.call_brokers("state/created")
                 topics = {name for found in times for name, time_ms in found.items() if is_owned(time_ms)}
                 self._baseline.exclude(topics.difference(self._initial_offsets), is_owned)
 
@@ -109,7 +113,7 @@ class Isolation:
     def _read_state(self) -> Baseline | None:
         """Return the current topics and schemas, or None if the cluster cannot be asked."""
         with suppress(Exception):  # a test's mocks can raise anything
-            if self.cluster._is_serving:
+            if self.state.is_serving:
                 return Baseline(self.cluster.kafka)
         return None
 
@@ -136,7 +140,7 @@ class Isolation:
         if after := self._read_state():
             self._lasting_topics[owner] = after.topics.difference(before.topics if before else self._initial_offsets)
             if topics := self._lasting_topics[owner]:
-                ends = leaked_state.end_offsets(self.cluster)
+                ends = leaked_state.end_offsets(self._serving())
                 self._lasting_offsets.update((topic, ends[topic]) for topic in topics & ends.keys())
             if self._baseline:
                 self._baseline.extend(before or self._baseline, after)
@@ -150,7 +154,7 @@ class Isolation:
         lasting = set().union(*self._lasting_topics.values())
         if self._baseline:
             lasting &= self._baseline.topics  # an earlier reset or restart may have removed some
-        with self.cluster._loss.limited_to(lasting):
+        with self._loss.limited_to(lasting):
             self.cluster.start()
 
     def clean_up(self) -> None:
@@ -159,9 +163,9 @@ class Isolation:
             return
         self.start_brokers()
         if unreported := self._fixture_topics - self.lost_fixture_topics:
-            self.lost_fixture_topics |= unreported & leaked_state.consumed_topics(self.cluster)
+            self.lost_fixture_topics |= unreported & leaked_state.consumed_topics(self._serving())
         # A consumer that created its topic again, and found no record in it, is still at offset 0 and need not rejoin.
-        unused = leaked_state.empty_topics(self.cluster, self._recreated_topics & self._baseline.topics)
+        unused = leaked_state.empty_topics(self._serving(), self._recreated_topics & self._baseline.topics)
         self._baseline.topics -= self._recreated_topics
         self._recreated_topics = unused
         with nullcontext(self._kafka) if self._kafka else self._connect() as kafka:
@@ -169,7 +173,7 @@ class Isolation:
 
     def _connect(self) -> Kafka:
         """Return a new client, because a test can close `Cluster.kafka`."""
-        return self.cluster.kafka.with_timeout(timeout_s=self.cluster._timeout_s)
+        return self.cluster.kafka.with_timeout(timeout_s=self.state.timeout_s)
 
     def clean_up_periods(self, periods_ms: Sequence[tuple[int, int]]) -> None:
         """Delete what was created during earlier tests that had no baseline."""
@@ -186,7 +190,7 @@ class Isolation:
     def evict_consumers(self) -> None:
         """Make the consumers of the deleted topics discard their positions. Close short-lived consumers first."""
         topics, self._deleted_topics = sorted(self._deleted_topics), set()
-        for found in self._call_brokers("state/evict", topics=topics) if topics else ():
+        for found in self.state.call_brokers("state/evict", topics=topics) if topics else ():
             self._recreated_topics.update(found)
             self._has_evicted |= bool(found)
 
@@ -194,26 +198,17 @@ class Isolation:
         """Wait until no evicted consumer can receive a record twice. The brokers limit the time for each one."""
 
         def have_reached(*steps: str) -> bool:
-            statuses = self._call_brokers("state/evicted")
+            statuses = self.state.call_brokers("state/evicted")
             done = {member for status in statuses for step in steps for member in status[step]}
             return all(done.issuperset(status["expected"]) for status in statuses)
 
-        if len(self.cluster.brokers) == 1 and blocked_loop_hint():
+        if len(self.state.brokers) == 1 and blocked_loop_hint():
             return  # the wait could keep a consumer on this event loop from its heartbeat
         if self._has_evicted or after_reset:
             self._has_evicted = False
             poll(lambda: have_reached("notified", "rejoined"), MAX_NOTIFICATION_WAIT_S)
-            if len(self.cluster.brokers) > 1:  # a single broker withholds records until the consumer has rejoined
+            if len(self.state.brokers) > 1:  # a single broker withholds records until the consumer has rejoined
                 poll(lambda: have_reached("rejoined"), MAX_REJOIN_WAIT_S)
-
-    def _call_brokers(self, endpoint: str, **arguments: Any) -> list[Any]:
-        """Call a control endpoint on each broker that can respond, and return the responses."""
-        responses = []
-        for broker in self.cluster.brokers.values():
-            if broker.is_running:
-                with suppress(ControlError):  # the broker is paused, or its control port is disabled
-                    responses.append(broker.control.call(endpoint, **arguments))
-        return responses
 
     def reset(self) -> None:
         """Restore the state that `share` recorded.
@@ -226,48 +221,41 @@ class Isolation:
         """
         cluster = self.cluster
         self.end_test()
-        if len(cluster.brokers) > 1:  # only a single broker keeps tracking the consumers of an earlier eviction
+        if len(self.state.brokers) > 1:  # only a single broker keeps tracking the consumers of an earlier eviction
             self.wait_for_consumers()
         self._deleted_topics, self._recreated_topics = set(), set()
-        with cluster._loss.limited_to(()):
+        with self._loss.limited_to(()):
             cluster.start()
             try:
-                restore(cluster._controls(), SNAPSHOT)  # `Cluster.restore` would make an idle registry create its topic
+                restore(
+                    self.state.controls(), SNAPSHOT
+                )  # `Cluster.restore` would make an idle registry create its topic
             except ControlError:
-                if not cluster._plan.is_temporary:
+                if not self.state.is_temporary:
                     raise
                 self._recreate()
+                self._save()
         self.wait_for_consumers(after_reset=True)
-
-    def _recreate(self) -> None:
-        cluster = self.cluster
-        client, cluster._kafka = cluster._kafka, None  # fixtures may hold the client, so it stays open
-        process, cluster._registry_process = cluster._registry_process, None  # it holds the issued schema IDs
-        cluster._close()
-        cluster._kafka, cluster._registry_process = client, process
-        cluster.start()
-        self._save()
 
     def find_leftovers(self) -> list[str]:
         """Describe the state that earlier tests left in the cluster, with one line for each finding."""
-        return leaked_state.find_leftovers(self.cluster, self._initial_offsets)
+        return leaked_state.find_leftovers(self._serving(), self._initial_offsets)
 
     def find_written_topics(self) -> set[str]:
         """Return the topics of the initial state and of `end_lasting` to which a test has since written."""
-        ends = leaked_state.end_offsets(self.cluster) if self._lasting_offsets else {}
+        ends = leaked_state.end_offsets(self._serving()) if self._lasting_offsets else {}
         return {topic for topic, first in self._lasting_offsets.items() if ends.get(topic, first) != first}
 
     @property
     def read_topics(self) -> set[str]:
         """The topics that the current test has consumed or searched."""
-        return self._kafka._read_topics if self._kafka else set()
+        return connection_of(self._kafka).read_topics if self._kafka else set()
 
     def clear_logs(self) -> None:
         """Leave the requests and broker warnings of earlier tests out of the next failure report."""
-        if self.cluster._logs_requests:
+        if self.state.logs_requests:
             self.cluster.clear_requests()
-        for broker in self.cluster.brokers.values():
-            broker._begin_test()
+        self.state.begin_test()
 
     @contextmanager
     def isolated(self) -> Iterator[None]:
@@ -285,5 +273,5 @@ class Isolation:
         finally:
             self.clean_up()
             self._baseline, self._kafka, self._fixture_topics = outer
-            self.cluster._refresh_registry()
+            self.state.refresh_registry()
             self.evict_consumers()

@@ -1,6 +1,7 @@
 """Find the state that earlier tests left in a shared cluster: group members, offsets, transactions and records.
 
 This runs before every test, so it sends few requests, has a time limit, and ignores a cluster that does not respond.
+The connection is None if a broker is stopped or paused.
 """
 
 from __future__ import annotations
@@ -14,12 +15,12 @@ from blumfeld.client.admin.transactions import Transactions
 from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.errors import ClientError
 from blumfeld.client.groups import Groups
-from blumfeld.testing.failure_report import format_transaction
+from blumfeld.testing.transactions import format_transaction
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.protocol.messages.list_groups import ListGroupsResponse
-    from blumfeld.testing.cluster import Cluster
+    from blumfeld.testing.connection import Connection
 
 EndOffsets: TypeAlias = Mapping[str, Mapping[int, int]]
 
@@ -28,7 +29,7 @@ MAX_TOPICS: Final = 50
 MAX_LINES: Final = 20
 
 
-def end_offsets(cluster: Cluster) -> EndOffsets:
+def end_offsets(connection: Connection | None) -> EndOffsets:
     """Return the end offsets of a cluster's non-internal topics, by topic and partition.
 
     At most `MAX_TOPICS` topics are included. The result is empty if the cluster does not respond.
@@ -38,11 +39,11 @@ def end_offsets(cluster: Cluster) -> EndOffsets:
     async def collect(client: ClusterClient) -> None:
         found.update(await _end_offsets(client))
 
-    _run(cluster, collect)
+    _run(connection, collect)
     return found
 
 
-def find_leftovers(cluster: Cluster, initial: EndOffsets) -> list[str]:
+def find_leftovers(connection: Connection | None, initial: EndOffsets) -> list[str]:
     """Describe the state that earlier tests left in a cluster, with one line for each finding.
 
     `initial` holds the end offsets that the cluster's topics had before the first test.
@@ -65,11 +66,11 @@ def find_leftovers(cluster: Cluster, initial: EndOffsets) -> list[str]:
                 if names := ", ".join(sorted({topic for topic, _ in offsets})):
                     lines.append(f"group {group} had committed offsets of {names}")
 
-    _run(cluster, collect)
+    _run(connection, collect)
     return lines if len(lines) <= MAX_LINES else [*lines[:MAX_LINES], f"and {len(lines) - MAX_LINES} more"]
 
 
-def consumed_topics(cluster: Cluster) -> set[str]:
+def consumed_topics(connection: Connection | None) -> set[str]:
     """Return the topics that are assigned to a member of any group."""
     found: set[str] = set()
 
@@ -78,11 +79,11 @@ def consumed_topics(cluster: Cluster) -> set[str]:
         for group in await _active_groups(groups):
             found.update((await groups.members(group.group_id)).topics)
 
-    _run(cluster, collect)
+    _run(connection, collect)
     return found
 
 
-def empty_topics(cluster: Cluster, topics: set[str]) -> set[str]:
+def empty_topics(connection: Connection | None, topics: set[str]) -> set[str]:
     """Return those of `topics` that have never had a record."""
     found: set[str] = set()
 
@@ -92,7 +93,7 @@ def empty_topics(cluster: Cluster, topics: set[str]) -> set[str]:
                 found.add(topic)
 
     if topics:
-        _run(cluster, collect)
+        _run(connection, collect)
     return found
 
 
@@ -105,13 +106,11 @@ async def _end_offsets(client: ClusterClient) -> dict[str, dict[int, int]]:
     return {name: await Consumer(client).offsets(name, None, LATEST) for name in names[:MAX_TOPICS]}
 
 
-def _run(cluster: Cluster, collect: Callable[[ClusterClient], Coroutine[Any, Any, None]]) -> None:
-    if cluster._is_serving:
+def _run(connection: Connection | None, collect: Callable[[ClusterClient], Coroutine[Any, Any, None]]) -> None:
+    async def collect_in_time(client: ClusterClient) -> None:
+        async with asyncio.timeout(TIME_LIMIT_S):
+            await collect(client)
+
+    if connection is not None:
         with suppress(ClientError, TimeoutError, RuntimeError):  # RuntimeError: a test has closed the client
-            kafka = cluster.kafka
-
-            async def collect_in_time() -> None:
-                async with asyncio.timeout(TIME_LIMIT_S):
-                    await collect(kafka._cluster)
-
-            kafka._run(collect_in_time())
+            connection.run(collect_in_time(connection.client))

@@ -14,15 +14,20 @@ from blumfeld.client.errors import RequestFailed
 from blumfeld.client.producing import Message
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.registry import SCHEMAS_TOPIC
+from blumfeld.testing.kafka import Kafka, connection_of
 
 if TYPE_CHECKING:
     from blumfeld.client.consumer.consumer import Consumed
-    from blumfeld.testing.kafka import Kafka
 
 
 def save(kafka: Kafka) -> list[Consumed] | None:
     """Return the records of the registry's topic, or None if the topic does not exist."""
-    return None if kafka._run(kafka._is_unknown(SCHEMAS_TOPIC)) else kafka.consume(SCHEMAS_TOPIC, read_committed=True)
+    connection = connection_of(kafka)
+    return (
+        None
+        if connection.run(connection.is_unknown(SCHEMAS_TOPIC))
+        else kafka.consume(SCHEMAS_TOPIC, read_committed=True)
+    )
 
 
 def restore(kafka: Kafka, saved: Sequence[Consumed] | None) -> None:
@@ -30,21 +35,21 @@ def restore(kafka: Kafka, saved: Sequence[Consumed] | None) -> None:
 
     If `saved` is None, the topic is deleted.
     """
-    current = save(kafka)
+    current, connection = save(kafka), connection_of(kafka)
     if current == saved:
         return
     if current is not None:
-        kafka._run(kafka._cluster.delete_topic(SCHEMAS_TOPIC))
+        connection.run(connection.client.delete_topic(SCHEMAS_TOPIC))
     if saved is None:
         return
     from blumfeld.registry.store import REPLICATION_FACTOR, topic_configs
 
     replicas = min(REPLICATION_FACTOR, len(kafka.cluster.brokers))
     try:
-        kafka._run(kafka._cluster.create_topic(SCHEMAS_TOPIC, 1, replicas, topic_configs(replicas)))
+        connection.run(connection.client.create_topic(SCHEMAS_TOPIC, 1, replicas, topic_configs(replicas)))
     except RequestFailed as error:
         if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:  # a request to the registry also creates the topic
             raise
     if saved:
         messages = [Message(record.value, record.key) for record in saved]
-        kafka._run(kafka._producer.send(SCHEMAS_TOPIC, messages, now_ms=kafka._now_ms()))
+        Kafka.produce_messages(kafka, SCHEMAS_TOPIC, messages)  # a subclass may encrypt what it produces

@@ -19,7 +19,7 @@ from blumfeld.testing.faults import broker_events
 
 if TYPE_CHECKING:
     from blumfeld.checks.audit.audit import AuditReport
-    from blumfeld.testing.cluster import BrokerHandle
+    from blumfeld.testing.faults.targets import Broker
 
 OPTIONS: Final[dict[str, dict[str, Any]]] = {
     "-audit": {
@@ -68,13 +68,13 @@ class _AuditPlugin:
         self._cleanup = ExitStack()
         self._report: AuditReport | None = None
         self._problems: dict[str, None] = {}
-        self._observed_pids: WeakKeyDictionary[BrokerHandle, int] = WeakKeyDictionary()
+        self._observed_pids: WeakKeyDictionary[Broker, int] = WeakKeyDictionary()
 
-    def broker_ready(self, broker: BrokerHandle) -> None:
+    def broker_ready(self, broker: Broker) -> None:
         self._audit.add(broker, broker.id, broker.control)
         self._observed_pids[broker] = broker.pid
 
-    def broker_stopping(self, broker: BrokerHandle) -> None:
+    def broker_stopping(self, broker: Broker) -> None:
         from blumfeld.checks.audit.findings import incomplete
 
         self._audit.remove(broker)

@@ -33,7 +33,7 @@ from blumfeld.testing.pytest_support import chaos_options, mocks, options
 
 if TYPE_CHECKING:
     from blumfeld.checks.chaos.explanations import Analysis
-    from blumfeld.testing.cluster import BrokerHandle
+    from blumfeld.testing.faults.targets import Broker
 
 MAX_EXCEPTIONS: Final = 10
 MAX_COMPARISON_LENGTH: Final = 5_000
@@ -81,14 +81,14 @@ def _command_line_id(item: pytest.Item) -> str:
 class _TestChaos(chaos.ChaosRun):
     """Chaos mode on all brokers that run during one test."""
 
-    def broker_ready(self, broker: BrokerHandle) -> None:
+    def broker_ready(self, broker: Broker) -> None:
         from blumfeld.control.client import ControlError
 
         if broker.control.url is not None:
             with suppress(ControlError):  # the broker has just crashed
                 self.add(broker, broker.id, broker.control)
 
-    def broker_stopping(self, broker: BrokerHandle) -> None:
+    def broker_stopping(self, broker: Broker) -> None:
         self.remove(broker)
 
 

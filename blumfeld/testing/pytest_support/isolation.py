@@ -17,7 +17,7 @@ import sys
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import pytest
 
@@ -91,16 +91,13 @@ class SharedClusters:
         self._clusters: dict[str, Isolation] = {}
         """The shared clusters by `marks.cluster_key`."""
         self._used: set[Isolation] = set()
-        self._session_broker: Cluster | None = None
+        self.session_broker: Cluster | None = None
+        """The value of the `kafka_broker` fixture."""
         self._test = _Test()
         self._early: Isolation | None = None
         """The broker that `blumfeld_env` has started. Any test can use it, through the service."""
         self._unclaimed_periods_ms: list[tuple[int, int]] = []
         """The periods of the latest tests that requested none of the fixtures, if there is such a broker."""
-
-    def is_session_broker(self, cluster: Cluster) -> bool:
-        """Return whether a cluster is the value of the `kafka_broker` fixture."""
-        return cluster is self._session_broker
 
     def pytest_collection_finish(self, session: pytest.Session) -> None:
         """Share the broker of `blumfeld_env`. What the service has created at import is part of its initial state."""
@@ -207,7 +204,7 @@ class SharedClusters:
         if outcome.excinfo is None and fixturedef.argname in ("kafka_broker", "blumfeld_broker") and not is_alias:
             module = sys.modules.get("blumfeld.testing.cluster")
             if module is not None and isinstance(outcome.get_result(), module.Cluster):
-                self._session_broker = outcome.get_result()
+                self.session_broker = outcome.get_result()
                 if fixturedef.scope != "function":
                     self.register("", outcome.get_result(), request)
 
@@ -215,9 +212,8 @@ class SharedClusters:
     def using(self, kafka: Kafka, cluster: Cluster | None) -> Iterator[None]:
         """Clean up through the client of the `kafka` fixture. The block lasts as long as that fixture."""
         from blumfeld.testing.isolation.baseline import Baseline
-        from blumfeld.testing.isolation.cluster_isolation import attach
 
-        attach(kafka, cluster)
+        _attach(kafka, cluster)
         if cluster is None:
             self._test.external = partial(Baseline(kafka).restore, kafka)
             yield
@@ -240,7 +236,7 @@ class SharedClusters:
         if "" in self._clusters and marks.selects_cluster(item):
             from blumfeld.testing.pytest_support.wrong_cluster import warn_about_wrong_cluster
 
-            warn_about_wrong_cluster(item, self._clusters[""].cluster, test.kafka)
+            warn_about_wrong_cluster(item, cast("Cluster", self._clusters[""].cluster), test.kafka)
         for topic in sorted(test.topics_with_old_records & self._early.read_topics) if self._early else ():
             self._notes.add_once(_OLD_RECORDS.format(topic))
         if test.external:
@@ -281,6 +277,18 @@ class SharedClusters:
         lost = sorted(topic for shared in self._clusters_of(item) for topic in shared.lost_fixture_topics)
         if lost and marks.isolation(item) != marks.RESET:
             sections.append(("Kafka topics deleted under a consumer", _LOST_TOPICS.format(", ".join(lost))))
+
+
+def _attach(kafka: Kafka, cluster: Cluster | None) -> None:
+    """Prepare a shared client for a new test. `cluster` is None if the client's cluster is external."""
+    from blumfeld.testing.kafka import attach, connection_of
+
+    state = cluster.isolation_steps.state if cluster else None
+    attach(kafka, cluster, state)
+    kafka.registry = state.own_registry if state else None
+    connection_of(kafka).read_topics.clear()
+    if state and kafka.registry:
+        state.refresh_registry()
 
 
 def _reset(shared: Isolation) -> None:

@@ -11,7 +11,7 @@ import pytest
 from blumfeld.testing.faults import broker_events
 
 if TYPE_CHECKING:
-    from blumfeld.testing.cluster import BrokerHandle
+    from blumfeld.testing.faults.targets import Broker
     from blumfeld.testing.pytest_support.summary import SummarySection
 
 _TIMEOUT_S: Final = 2.0
@@ -22,7 +22,7 @@ class SessionTimeouts:
 
     def __init__(self, notes: SummarySection) -> None:
         self._notes = notes
-        self._brokers: WeakSet[BrokerHandle] = WeakSet()
+        self._brokers: WeakSet[Broker] = WeakSet()
         self._cleanup = ExitStack()
 
     def pytest_sessionstart(self) -> None:
@@ -37,10 +37,10 @@ class SessionTimeouts:
     def pytest_unconfigure(self) -> None:
         self._cleanup.close()
 
-    def broker_ready(self, broker: BrokerHandle) -> None:
+    def broker_ready(self, broker: Broker) -> None:
         self._brokers.add(broker)
 
-    def broker_stopping(self, broker: BrokerHandle) -> None:
+    def broker_stopping(self, broker: Broker) -> None:
         if broker not in self._brokers or not broker.is_running:
             return
         self._brokers.remove(broker)

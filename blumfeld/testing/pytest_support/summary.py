@@ -17,28 +17,34 @@ class SummarySection:
     def __init__(self, config: pytest.Config, attribute: str, title: str) -> None:
         self._attribute = attribute
         self._title = title
-        self._unreported: list[tuple[str | None, str]] = []
-        """The lines that no report has carried yet, each with the key of `add_once`."""
+        self._unreported: list[tuple[str | None, str, bool]] = []
+        """The lines that no report has carried yet, each with its key and whether it is about the current test."""
         self._reported: list[tuple[str | None, str]] = []
         self._keys: set[str] = set()
         config.pluginmanager.register(self, attribute)
 
     def add(self, text: str) -> None:
         """Add a line about the current test."""
-        self._unreported.append((None, text))
+        self._unreported.append((None, text, True))
 
     def add_once(self, text: str, key: str | None = None) -> None:
         """Add a line about the whole run, unless any process has added one with this key, which defaults to `text`."""
-        key = key or text
+        self._add_first(key or text, text, names_test=False)
+
+    def add_for_first_test(self, text: str, key: str) -> None:
+        """Add a line about the current test, unless any process has added one with this key."""
+        self._add_first(key, text, names_test=True)
+
+    def _add_first(self, key: str, text: str, *, names_test: bool) -> None:
         if key not in self._keys:
             self._keys.add(key)
-            self._unreported.append((key, text))
+            self._unreported.append((key, text, names_test))
 
     @property
     def lines(self) -> list[str]:
         """The section's lines so far."""
         unique: dict[str | int, str] = {}
-        for position, (key, text) in enumerate(self._reported + self._unreported):
+        for position, (key, text) in enumerate(self._reported + [line[:2] for line in self._unreported]):
             unique.setdefault(key or position, text)
         return list(unique.values())
 
@@ -46,7 +52,9 @@ class SummarySection:
     def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, None]:
         outcome = yield
         if self._unreported and outcome.excinfo is None:
-            lines = [(key, text if key else f"{item.nodeid}: {text}") for key, text in self._unreported]
+            lines = [
+                (key, f"{item.nodeid}: {text}" if names_test else text) for key, text, names_test in self._unreported
+            ]
             self._unreported = []
             setattr(outcome.get_result(), self._attribute, lines)
 

@@ -46,10 +46,12 @@ class UnfiredFaults:
     def _check(self, item: pytest.Item) -> None:
         __tracebackhide__ = True
         module = sys.modules.get("blumfeld.testing.faults.request_faults")
-        unfired: list[Fault] = [] if module is None else module.take_unfired()
+        if module is None:
+            return
+        unfired: list[Fault] = module.take_unfired()
         for fault in unfired:
             self._summary.add(fault.what)
-        misplaced = [fault.what for fault in unfired if self._isolation.is_session_broker(fault._cluster)]
+        misplaced = [fault.what for fault in unfired if module.is_injected_into(fault, self._isolation.session_broker)]
         if misplaced and marks.cluster_arguments(item) is not None:
             message = (
                 f"the fault on kafka_broker never fired ({'; '.join(misplaced)}), because this test's "

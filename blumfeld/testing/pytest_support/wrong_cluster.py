@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from blumfeld.testing.helpers.notices import warn_without_failing
-from blumfeld.testing.isolation.traffic import Traffic, find_mistake
 from blumfeld.testing.pytest_support import marks, short_names
+from blumfeld.testing.pytest_support.traffic import Traffic, find_mistake
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster import Cluster

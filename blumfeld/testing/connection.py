@@ -1,0 +1,123 @@
+"""The requests and waits on which the methods of `Kafka` are built."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Callable, Coroutine
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+
+from blumfeld.client.errors import ClientError, RequestFailed
+from blumfeld.client.groups import Groups
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.testing.helpers import arguments
+from blumfeld.testing.helpers.polling import POLL_S, blocked_loop_hint, poll
+from blumfeld.testing.helpers.suggestions import unknown_group_hint, unknown_topic_message
+from blumfeld.testing.scope import Scope
+
+if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
+    from blumfeld.env.environment import Env
+    from blumfeld.testing.cluster_state import ClusterState
+    from blumfeld.testing.helpers.arguments import Seconds
+
+T = TypeVar("T")
+
+UNKNOWN_TOPIC_S = 1.0
+"""How long to wait for an unknown topic to appear, because a new topic's metadata takes time to propagate."""
+
+
+class Runner(Protocol):
+    """A function that runs a coroutine on the client's event loop and returns its result."""
+
+    def __call__(self, coroutine: Coroutine[Any, Any, T]) -> T: ...
+
+
+class Connection:
+    """One client's access to a cluster.
+
+    Attributes:
+        client: The asynchronous client, whose coroutines must be passed to `run`.
+        cluster: The state of the `Cluster` that owns the brokers, or None if they are external.
+        read_topics: The topics that were consumed or searched by an assertion.
+    """
+
+    def __init__(self, env: Env, client: ClusterClient, run: Runner, timeout_s: float) -> None:
+        self._env = env
+        self.client = client
+        self.run = run
+        self.timeout_s = timeout_s
+        self.cluster: ClusterState | None = None
+        self.scope = Scope()
+        self.read_topics: set[str] = set()
+
+    def check(self) -> None:
+        """Raise an error if the test cannot pass any more."""
+        __tracebackhide__ = True
+        for check in self.scope.checks:
+            check()
+
+    def poll(self, condition: Callable[[], T], timeout_s: float, before_last: Callable[[], None] = lambda: None) -> T:
+        """Poll a condition as `polling.poll` does, and `check` after each call. All waits and assertions use this."""
+        __tracebackhide__ = True
+
+        def checked() -> T:
+            __tracebackhide__ = True
+            result = condition()
+            self.check()
+            return result
+
+        return poll(checked, timeout_s, before_last)
+
+    def wait(
+        self,
+        condition: Callable[[], object],
+        description: str,
+        timeout: Seconds | None,
+        get_details: Callable[[], str],
+        before_last: Callable[[], None] = lambda: None,
+    ) -> None:
+        """Poll a condition, and raise TimeoutError with the result of `get_details` if it stays false."""
+        __tracebackhide__ = True
+        limit = self.timeout_s if timeout is None else arguments.seconds("timeout", timeout)
+        if not (found := self.poll(condition, limit, before_last)):
+            parts = [f"Timed out after {limit:g} s waiting until {description}", get_details(), blocked_loop_hint()]
+            raise TimeoutError("; ".join(filter(None, parts)))
+        if inspect.iscoroutine(found):
+            found.close()
+            raise TypeError(f"wait_until: expected a regular function, got the coroutine function {condition!r}")
+
+    async def with_topic(self, topic: str, request: Coroutine[Any, Any, T]) -> T:
+        """Wait briefly for a topic to exist, then await `request` and return its result.
+
+        If the topic does not appear, raise `RequestFailed` with suggestions of similar topic names.
+        """
+        deadline = self._env.clock.monotonic() + UNKNOWN_TOPIC_S
+        try:
+            while await self.is_unknown(arguments.text("topic", topic)):
+                if self._env.clock.monotonic() > deadline:
+                    raise RequestFailed(
+                        ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"topic {topic}", await self._unknown_topic_message(topic)
+                    )
+                await asyncio.sleep(POLL_S)
+        except BaseException:
+            request.close()
+            raise
+        return await request
+
+    async def is_unknown(self, topic: str) -> bool:
+        """Return whether a topic does not exist, without creating it."""
+        found = await self.client.retry(lambda: self.client.metadata([topic]))
+        return bool(found.topics[0].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+
+    async def _unknown_topic_message(self, topic: str) -> str:
+        names = [t.name for t in (await self.client.metadata()).topics if t.name is not None and not t.is_internal]
+        return unknown_topic_message(topic, names)
+
+    def similar_groups(self, group: str) -> str:
+        """Return the end of a failure message, with suggestions if a group does not exist."""
+        try:
+            names = [listed.group_id for listed in self.run(Groups(self.client).listed())]
+        except (ClientError, TimeoutError):  # the failure itself matters more than the hint
+            return ""
+        return unknown_group_hint(group, names)
