@@ -640,7 +640,7 @@ class Cluster:
         from blumfeld.launch.cluster_control.snapshots import reset
 
         reset(self._state.controls())
-        self.isolation_steps.wait_for_consumers(after_reset=True)
+        self.isolation_steps.on_restored()
         self._state.refresh_registry()
 
     def snapshot(self, name: str = "snapshot") -> str:
@@ -678,7 +678,7 @@ class Cluster:
         from blumfeld.launch.cluster_control.snapshots import restore
 
         restore(self._state.controls(), name)
-        self.isolation_steps.wait_for_consumers(after_reset=True)
+        self.isolation_steps.on_restored()
         self._state.refresh_registry()
 
     @property

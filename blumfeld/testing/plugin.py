@@ -130,7 +130,7 @@ def pytest_configure(config: pytest.Config) -> None:
         patch = pytest.MonkeyPatch()
         patch.setattr(differences, "is_verbose", True)
         config.add_cleanup(patch.undo)
-    isolation = config.stash[ISOLATION] = SharedClusters(config, notes)
+    isolation = config.stash[ISOLATION] = SharedClusters(config)
     config.pluginmanager.register(isolation, "blumfeld-isolation")
     config.pluginmanager.register(UnfiredFaults(config, isolation), "blumfeld-unfired-faults")
     summary = SummarySection(config, "blumfeld_warnings", "Kafka warnings")

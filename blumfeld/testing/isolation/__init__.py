@@ -1,1 +1,7 @@
 """The isolation of tests that share a `Cluster`. It works with any test framework."""
+
+from typing import Final
+
+TOPICS: Final = "topics"
+RESET: Final = "reset"
+MODES: Final = (TOPICS, RESET)

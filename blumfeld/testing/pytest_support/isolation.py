@@ -1,9 +1,7 @@
 """Decide when `Cluster.isolation_steps` run for the clusters that pytest tests share.
 
 A test owns what is created from before its first function-scoped fixture until after the teardown of the last one,
-except during the setup of a fixture with a wider scope. That is deleted if the test requests `kafka`. Consumers are
-evicted only before the next test that uses the cluster, so that a fixture can still commit at its teardown. With
-`blumfeld_env` any test may use it, so they are evicted at once.
+except during the setup of a fixture with a wider scope. That is cleaned up if the test requests `kafka`.
 
 Invariants:
 - A test causes no request until it requests one of the plugin's fixtures. It can do so at any time, so the periods that
@@ -22,6 +20,8 @@ from typing import TYPE_CHECKING, Any, Final, cast
 import pytest
 
 from blumfeld.env.unpatched import real_files, wall_time
+from blumfeld.testing.isolation import MODES, TOPICS
+from blumfeld.testing.isolation.mode import Circumstances, IsolationFailed, Mode
 from blumfeld.testing.pytest_support import marks, mocks, options, short_names
 from blumfeld.testing.pytest_support.shared_broker import SHARED_BROKER
 
@@ -29,28 +29,15 @@ if TYPE_CHECKING:
     from blumfeld.testing.cluster import Cluster
     from blumfeld.testing.isolation.cluster_isolation import Isolation
     from blumfeld.testing.kafka import Kafka
-    from blumfeld.testing.pytest_support.summary import SummarySection
 
 KEEP_OPTION: Final = "_keep_fixture_topics"
+_MODE_NAMES: Final = " or ".join(MODES)
 _SHARING_FIXTURES: Final = frozenset(
     prefix + suffix
     for prefix in (short_names.SHORT, short_names.LONG)
     for suffix in ("", "_broker", "_bootstrap_servers", "_clients", "_topic", "_registry")
 )
 _CLEANING_FIXTURES: Final = frozenset({"blumfeld", "blumfeld_registry", "blumfeld_topic"})
-_ADVICE: Final = (
-    "Earlier tests or wider-scoped fixtures left this state behind. To start every test with a clean cluster, set\n"
-    '`kafka_isolation = reset` in the pytest configuration, or add @pytest.mark.kafka(isolation="reset").'
-)
-_LOST_TOPICS: Final = (
-    "After an earlier test, the cleanup deleted {} while a consumer was still subscribed.\n"
-    "The test had created the topic before `kafka` was set up, probably in a function-scoped fixture. To keep such\n"
-    "topics, set `kafka_keep_fixture_topics = true` in the pytest configuration, or give the fixture a wider scope."
-)
-_OLD_RECORDS: Final = (
-    "A test read the topic {}, which held records of an earlier test, so an assertion can pass by mistake. A topic "
-    "that is created at import or by a wider-scoped fixture is not deleted: set kafka_isolation = reset."
-)
 
 
 class _Test:
@@ -59,6 +46,7 @@ class _Test:
     def __init__(self) -> None:
         self.is_prepared = False
         """Whether the test is known to use the shared clusters."""
+        self.mode: object = TOPICS
         self.has_begun = False
         self.owned_since_ms: int | None = None
         self.owned_periods_ms: list[tuple[int, int]] = []
@@ -66,8 +54,6 @@ class _Test:
         """The value of the `kafka` fixture, if it is connected to a shared cluster."""
         self.external: Callable[[], object] | None = None
         """The cleanup of an external cluster."""
-        self.leftovers: list[str] = []
-        self.topics_with_old_records: set[str] = set()
 
     def set_owner(self, *, is_test: bool) -> None:
         """Note whether the test owns what is created from now on."""
@@ -80,10 +66,9 @@ class _Test:
 class SharedClusters:
     """The pytest plugin that isolates the tests that share a cluster."""
 
-    def __init__(self, config: pytest.Config, notes: SummarySection) -> None:
-        self._notes = notes
-        if (level := marks.default_isolation(config)) not in (marks.TOPICS, marks.RESET):
-            raise pytest.UsageError(f"kafka_isolation: expected {marks.TOPICS} or {marks.RESET}, got {level!r}")
+    def __init__(self, config: pytest.Config) -> None:
+        if (level := marks.default_isolation(config)) not in MODES:
+            raise pytest.UsageError(f"kafka_isolation: expected {_MODE_NAMES}, got {level!r}")
         try:
             self._keeps_fixture_topics = any(options.ini_values(config, KEEP_OPTION))
         except (TypeError, ValueError, pytest.UsageError) as error:
@@ -112,13 +97,17 @@ class SharedClusters:
 
     def _share(self, key: str, cluster: Cluster, session: pytest.Session) -> Isolation:
         shared = self._clusters[key] = cluster.isolation_steps
-        shared.share(needs_reset=any(marks.isolation(item) == marks.RESET for item in session.items))
+        shared.share([marks.isolation(item) for item in session.items])
         return shared
 
     def _clusters_of(self, item: pytest.Item) -> list[Isolation]:
         """Return the session's broker and the cluster of a test's mark, if they have been started."""
         own_key = marks.cluster_key(marks.cluster_arguments(item))
         return [shared for key, shared in self._clusters.items() if key in ("", own_key)]
+
+    def _mode(self, shared: Isolation) -> Mode:
+        """Return the steps of the current test's mode. A test with an invalid mode has already failed."""
+        return shared.modes.get(str(self._test.mode), shared.modes[TOPICS])
 
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         """Prepare the clusters before pytest's own hook sets up the test's fixtures."""
@@ -134,27 +123,25 @@ class SharedClusters:
         test = self._test
         if test.is_prepared:
             return
-        test.is_prepared = True
+        test.is_prepared, test.mode = True, marks.isolation(item)
         mocks.import_kit()
-        level = marks.isolation(item)
-        if level not in (marks.TOPICS, marks.RESET):
-            pytest.fail(f"isolation: expected {marks.TOPICS!r} or {marks.RESET!r}, got {level!r}", pytrace=False)
+        if test.mode not in MODES:
+            pytest.fail(f"isolation: expected {' or '.join(map(repr, MODES))}, got {test.mode!r}", pytrace=False)
         unclaimed_ms, self._unclaimed_periods_ms = self._unclaimed_periods_ms, []
         test.set_owner(is_test=test.owned_since_ms is not None)  # ends the current period
-        for shared in self._clusters_of(item):
-            earlier_ms = unclaimed_ms if shared is self._early and level == marks.TOPICS else []
-            if shared in self._used and level == marks.RESET:
-                _reset(shared)
-            if test.has_begun:
-                shared.begin_test(earlier_ms + test.owned_periods_ms)
-            if earlier_ms:
-                shared.clean_up_periods(earlier_ms)
-            shared.evict_consumers()
-            shared.wait_for_consumers()
         own = self._clusters.get(marks.cluster_key(marks.cluster_arguments(item)))
-        if own and own in self._used and level == marks.TOPICS:
-            test.leftovers = own.find_leftovers()
-            test.topics_with_old_records = own.find_written_topics() if own is self._early else set()
+        for shared in self._clusters_of(item):
+            circumstances = Circumstances(
+                follows_test=shared in self._used,
+                is_own=shared is own,
+                is_open_to_all=shared is self._early,
+                owned_ms=test.owned_periods_ms if test.has_begun else None,
+                unclaimed_ms=unclaimed_ms if shared is self._early else (),
+            )
+            try:
+                self._mode(shared).prepare(circumstances)
+            except IsolationFailed as error:
+                raise pytest.fail.Exception(str(error), pytrace=False) from None
         for shared in self._used.intersection(self._clusters.values()):
             shared.clear_logs()
 
@@ -181,7 +168,7 @@ class SharedClusters:
             self._test.set_owner(is_test=True)
             item.addfinalizer(partial(self._clean_up, item))  # the first finalizer runs last
         for shared in self._clusters_of(item) if self._test.is_prepared else ():
-            shared.begin_test()
+            self._mode(shared).begin_test()
 
     @contextmanager
     def _wider_fixture(self, request: pytest.FixtureRequest) -> Iterator[None]:
@@ -196,7 +183,7 @@ class SharedClusters:
                 shared.end_lasting(request)
                 request.addfinalizer(partial(shared.release, request))
                 if test.is_prepared and was_owner:
-                    shared.begin_test()  # the fixture may have started the cluster
+                    self._mode(shared).begin_test()  # the fixture may have started the cluster
         test.set_owner(is_test=was_owner)
 
     def _note_broker(self, fixturedef: Any, request: pytest.FixtureRequest, outcome: Any) -> None:
@@ -219,15 +206,15 @@ class SharedClusters:
             yield
             return
         isolation = cluster.isolation_steps
-        isolation.use(kafka, keeps_existing=self._keeps_fixture_topics)
+        self._mode(isolation).use(kafka, keeps_existing=self._keeps_fixture_topics)
         if isolation in self._clusters.values():
             self._test.kafka = kafka
             yield
             isolation.start_brokers()  # the remaining fixtures may need them for their teardown
         else:  # a conftest's cluster, which may stop before the other fixtures are torn down
             yield
-            isolation.clean_up()
-            isolation.end_test()
+            self._mode(isolation).clean_up()
+            self._mode(isolation).end_test(is_open_to_all=False)
 
     def _clean_up(self, item: pytest.Item) -> None:
         test = self._test
@@ -237,8 +224,6 @@ class SharedClusters:
             from blumfeld.testing.pytest_support.wrong_cluster import warn_about_wrong_cluster
 
             warn_about_wrong_cluster(item, cast("Cluster", self._clusters[""].cluster), test.kafka)
-        for topic in sorted(test.topics_with_old_records & self._early.read_topics) if self._early else ():
-            self._notes.add_once(_OLD_RECORDS.format(topic))
         if test.external:
             test.external()
             return
@@ -246,21 +231,20 @@ class SharedClusters:
         is_requested = bool(_CLEANING_FIXTURES & short_names.requested(item, autouse=True))
         for shared in self._clusters_of(item):
             if test.kafka or (not self._keeps_fixture_topics if is_requested else shared is self._early):
-                shared.clean_up()
+                self._mode(shared).clean_up()
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_teardown(self, item: pytest.Item) -> Generator[None, Any, None]:
-        """End the test. With `blumfeld_env`, evict now, because the next test can use the broker without `prepare`."""
+    def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
+        """End the test."""
         yield
-        test, self._test = self._test, _Test()
         self._used = set(self._clusters.values())
+        modes = {shared: self._mode(shared) for shared in self._used}
+        test, self._test = self._test, _Test()
         if self._early and not test.is_prepared:
             test.set_owner(is_test=False)
             self._unclaimed_periods_ms += test.owned_periods_ms
-        for shared in self._used if test.is_prepared else ():
-            shared.end_test()
-            if shared is self._early and marks.isolation(item) != marks.RESET:
-                shared.evict_consumers()
+        for shared, mode in modes.items() if test.is_prepared else ():
+            mode.end_test(is_open_to_all=shared is self._early)
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, None]:
@@ -268,15 +252,8 @@ class SharedClusters:
         outcome = yield
         if outcome.excinfo is not None or not outcome.get_result().failed or not self._test.is_prepared:
             return
-        from blumfeld.checks.events import printable
-
-        sections = outcome.get_result().sections
-        if self._test.leftovers:
-            text = "\n".join([*map(printable, self._test.leftovers), _ADVICE])
-            sections.append(("Kafka leftovers from earlier tests", text))
-        lost = sorted(topic for shared in self._clusters_of(item) for topic in shared.lost_fixture_topics)
-        if lost and marks.isolation(item) != marks.RESET:
-            sections.append(("Kafka topics deleted under a consumer", _LOST_TOPICS.format(", ".join(lost))))
+        for shared in self._clusters_of(item):
+            outcome.get_result().sections += self._mode(shared).explain_failure()
 
 
 def _attach(kafka: Kafka, cluster: Cluster | None) -> None:
@@ -289,17 +266,3 @@ def _attach(kafka: Kafka, cluster: Cluster | None) -> None:
     connection_of(kafka).read_topics.clear()
     if state and kafka.registry:
         state.refresh_registry()
-
-
-def _reset(shared: Isolation) -> None:
-    from blumfeld.control.client import ControlError
-
-    try:
-        shared.reset()
-    except ControlError as error:
-        pytest.fail(
-            f"cannot reset the cluster: {error}. The cluster cannot be recreated either, because that would delete "
-            "the data directory given with data=. Remove the data= argument, or use the kafka_cluster fixture in "
-            "tests that restart brokers",
-            pytrace=False,
-        )

@@ -8,14 +8,13 @@ from typing import Any, Final
 
 import pytest
 
+from blumfeld.testing.isolation import MODES, TOPICS
 from blumfeld.testing.pytest_support import options
 
 MARKS: Final = ("kafka", "blumfeld")
 ISOLATION: Final = "isolation"
 POSITIONAL: Final = "*"
 """The dictionary key that holds the positional arguments of a `kafka` mark, which are invalid."""
-TOPICS: Final = "topics"
-RESET: Final = "reset"
 IS_APPLIED: Final = pytest.StashKey[bool]()
 """The stash key that is present once a fixture has asked for the cluster of the test's mark."""
 
@@ -98,7 +97,7 @@ def _has_cluster_arguments(mark: pytest.Mark) -> bool:
         from blumfeld.testing.cluster import Cluster
 
         names -= inspect.signature(Cluster).parameters.keys()
-    return not (mark.args or names) and mark.kwargs.get(ISOLATION, TOPICS) in (TOPICS, RESET)
+    return not (mark.args or names) and mark.kwargs.get(ISOLATION, TOPICS) in MODES
 
 
 def _marks(item: pytest.Item) -> Iterator[pytest.Mark]:

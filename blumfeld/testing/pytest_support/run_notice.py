@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
+from blumfeld.testing.isolation import RESET
 from blumfeld.testing.pytest_support import marks, options
 from blumfeld.testing.pytest_support.shared_broker import BUILTIN, SHARED_BROKER
 
@@ -25,9 +26,7 @@ def configure(config: pytest.Config, notes: SummarySection) -> None:
     """Enable the note that applies to this run, if there is one."""
     servers = os.environ.get(_SERVERS_VARIABLE)
     if config.option.blumfeld != BUILTIN:
-        ignored = (
-            f", even with kafka_isolation = {marks.RESET}" if marks.default_isolation(config) == marks.RESET else ""
-        )
+        ignored = f", even with kafka_isolation = {RESET}" if marks.default_isolation(config) == RESET else ""
         text = (
             f"The tests are not isolated, because --kafka names an external cluster, which is never reset{ignored}. "
             "A record of an earlier test can satisfy an assertion. Take unique names from kafka_topic and "
