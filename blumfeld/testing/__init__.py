@@ -34,6 +34,8 @@ if TYPE_CHECKING:
     from blumfeld.testing.kafka import Kafka as Kafka
     from blumfeld.testing.registry import DecodedRecord as DecodedRecord
     from blumfeld.testing.registry import SchemaRegistry as SchemaRegistry
+    from blumfeld.testing.services.program import ServiceFailed as ServiceFailed
+    from blumfeld.testing.services.service import RunningService as RunningService
     from blumfeld.testing.transactions import OpenTransaction as OpenTransaction
 
 _MODULES = {
@@ -53,7 +55,9 @@ _MODULES = {
     "OpenTransaction": "blumfeld.testing.transactions",
     "RegistryError": "blumfeld.schemas.registry_client",
     "RequestFailed": "blumfeld.client.errors",
+    "RunningService": "blumfeld.testing.services.service",
     "SchemaRegistry": "blumfeld.testing.registry",
+    "ServiceFailed": "blumfeld.testing.services.program",
     "StartFailed": "blumfeld.launch.processes.broker",
     "Transaction": "blumfeld.client.admin.transactions",
     "unique_name": "blumfeld.testing.helpers.names",
@@ -76,7 +80,9 @@ __all__ = [
     "OpenTransaction",
     "RegistryError",
     "RequestFailed",
+    "RunningService",
     "SchemaRegistry",
+    "ServiceFailed",
     "StartFailed",
     "Transaction",
     "unique_name",

@@ -10,14 +10,14 @@ import os
 import shutil
 import tempfile
 import weakref
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.config.kafka_config import parse_settings
 from blumfeld.config.tables.own import as_version_setting
-from blumfeld.env.unpatched import real_files
+from blumfeld.env.unpatched import real_files, wall_time
 from blumfeld.launch.processes.broker import BrokerProcess, StartFailed
 from blumfeld.launch.processes.proxy_bypass import loopback_bypass
 from blumfeld.launch.settings.planning import StartOptions, saved_plan
@@ -38,6 +38,7 @@ from blumfeld.testing.isolation.cluster_isolation import Isolation
 from blumfeld.testing.kafka import DEFAULT_TIMEOUT_S, Kafka, attach, connection_of
 from blumfeld.testing.planning import check_keep_data, per_broker, plan_for_tests
 from blumfeld.testing.restarts import RecordLoss
+from blumfeld.testing.services import sharing
 
 if TYPE_CHECKING:
     from blumfeld.control.client import Control
@@ -47,11 +48,15 @@ if TYPE_CHECKING:
     from blumfeld.launch.security.token_issuer import Issuer
     from blumfeld.launch.seed.seed_file import Seed, SeedSource
     from blumfeld.node.cluster_security import ClusterSecurity
+    from blumfeld.node.ready_file import Ready
     from blumfeld.testing.faults.clock import Clock
     from blumfeld.testing.faults.request_faults import Fault
     from blumfeld.testing.faults.request_log import Request
     from blumfeld.testing.faults.undo import UndoHandle
     from blumfeld.testing.registry import SchemaRegistry
+    from blumfeld.testing.services.command import Variables, Words
+    from blumfeld.testing.services.service import RunningService
+    from blumfeld.testing.services.target import Target
 
 __all__ = ["START_TIMEOUT_S", "BrokerHandle", "Cluster"]
 
@@ -215,6 +220,8 @@ class Cluster:
         self._kafka: Kafka | None = None
         self._control_port: ClusterPort | None = None
         self._has_started = False
+        self._address: str | None = None
+        """The bootstrap servers, from a successful start until `stop`."""
         self._state = ClusterState(
             self.brokers,
             timeout_s,
@@ -248,7 +255,7 @@ class Cluster:
                 if isinstance(error, PlanError):
                     raise StartFailed(str(error)) from None
                 raise
-        self._has_started = True
+        self._has_started, self._address = True, self.bootstrap_servers
         return self
 
     def _warn_if_empty(self, *, reseeds: bool) -> None:
@@ -405,7 +412,7 @@ class Cluster:
 
     @real_files()
     def stop(self) -> None:
-        """Stop all brokers and remove the temporary files.
+        """Stop the programs of `run` and all brokers, and remove the temporary files.
 
         Brokers with a `data` directory shut down cleanly. Other brokers are killed, because their data is discarded.
         With `keep_data=True`, they shut down cleanly too, and `start` brings them back with their data. The temporary
@@ -416,6 +423,9 @@ class Cluster:
             return
         keeps_files = bool(self._keep_data) and self._has_started and self._plan.is_temporary
         try:
+            if self._address is not None:
+                sharing.stop_programs(self._address)
+                self._address = None  # another cluster can get the same ports
             if self._has_started:
                 self._loss.measure()
         finally:
@@ -620,13 +630,81 @@ class Cluster:
 
         return list_faults(self)
 
+    def run(
+        self,
+        command: Words,
+        *,
+        reads: str | Iterable[str] | None = None,
+        env: Variables | None = None,
+        cwd: str | os.PathLike[str] | None = None,
+        timeout: Seconds | None = None,
+    ) -> RunningService:
+        """Start a program in any language, with the variables of `blumfeld run`, such as `KAFKA_BOOTSTRAP_SERVERS`.
+
+        The program runs until its `with` block ends, or until it or the cluster is stopped. If it fails, the waits and
+        assertions of `kafka` fail at once. If it has `reads` and has ended without failing, it is restarted before the
+        next test that shares it.
+
+        Args:
+            command: A list of words, or a string that is split without a shell. `python` is the tests' interpreter.
+            reads: One topic or several. Missing ones are created, and the call returns once the program fetches them
+                from a valid position, so that a consumer that starts at `latest` misses no record.
+            env: Additional environment variables. None removes a variable.
+            cwd: The program's working directory. The default is the current one.
+            timeout: How long to wait for `reads`, in seconds or as a timedelta. The default is `timeout_s`.
+
+        Returns:
+            The running program, which is a context manager.
+
+        Raises:
+            FileNotFoundError: If the program or `cwd` does not exist.
+            ValueError: If the command needs a shell.
+            ServiceFailed: If the program ends before it reads the topics.
+            TimeoutError: If it does not read them in time. The message says what it did instead.
+        """
+        __tracebackhide__ = True
+        from blumfeld.testing.services import service
+
+        limit_s = self._state.timeout_s if timeout is None else arguments.seconds("timeout", timeout)
+        target = self._service_target(lambda: self._state.registry)
+        return service.run(target, command, reads, env, cwd, limit_s, ends_with_owner=False)
+
+    def _service_target(self, get_registry: Callable[[], SchemaRegistry | None]) -> Target:
+        from blumfeld.testing.services.target import Target
+
+        return Target(
+            self.bootstrap_servers,
+            lambda: connection_of(self.kafka),
+            get_registry,
+            lambda: [broker.control for broker in self.brokers.values() if broker.is_running],
+            self.isolation_steps.start_brokers,
+            self._describe_ready,
+        )
+
+    def _describe_ready(self) -> Ready:
+        """Return what `blumfeld up` would write to its ready file for this cluster."""
+        from blumfeld.node.ready_file import Ready
+
+        urls = {str(broker.id): url for broker in self.brokers.values() if (url := broker.control.url)}
+        registry = self._registry_process
+        return Ready(
+            self._plan.cluster_id,
+            tuple(broker._ready_broker() for broker in self.brokers.values()),
+            ready_ms=int(wall_time() * 1000),
+            clients=self._security_setup.client_files if self._security_setup else {},
+            control=urls,
+            cluster_control=self.control_url if urls else "",
+            registry=registry.url if registry else "",
+            registry_credentials=registry.credentials_file if registry else "",
+        )
+
     def isolated(self) -> AbstractContextManager[None]:
         """Return a context manager for one test, which cleans up as the `kafka` fixture does.
 
         It deletes the topics and subjects that were created in the block. Consumers that keep running read those topics
         from offset 0 in the next block, which first waits for them as `reset` does.
         """
-        return self.isolation_steps.isolated()
+        return sharing.isolated_block(lambda: self.bootstrap_servers, self.isolation_steps.isolated())
 
     def reset(self) -> None:
         """Delete all topics, groups, transactions, dynamic configs and quotas. Clients stay connected.

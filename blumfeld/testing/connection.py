@@ -39,6 +39,7 @@ class Connection:
     Attributes:
         client: The asynchronous client, whose coroutines must be passed to `run`.
         cluster: The state of the `Cluster` that owns the brokers, or None if they are external.
+        checks: The functions that every wait and assertion calls. One raises an error if the test cannot pass any more.
         read_topics: The topics that were consumed or searched by an assertion.
     """
 
@@ -49,16 +50,17 @@ class Connection:
         self.timeout_s = timeout_s
         self.cluster: ClusterState | None = None
         self.scope = Scope()
+        self.checks: list[Callable[[], None]] = []
         self.read_topics: set[str] = set()
 
     def check(self) -> None:
         """Raise an error if the test cannot pass any more."""
         __tracebackhide__ = True
-        for check in self.scope.checks:
+        for check in self.checks:
             check()
 
     def poll(self, condition: Callable[[], T], timeout_s: float, before_last: Callable[[], None] = lambda: None) -> T:
-        """Poll a condition as `polling.poll` does, and `check` after each call. All waits and assertions use this."""
+        """Poll a condition as `polling.poll` does, with a `check` around each call. All waits and assertions do."""
         __tracebackhide__ = True
 
         def checked() -> T:
@@ -67,6 +69,7 @@ class Connection:
             self.check()
             return result
 
+        self.check()
         return poll(checked, timeout_s, before_last)
 
     def wait(

@@ -6,7 +6,8 @@ of any loop. It works with any Kafka-compatible cluster.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+import os
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
 from blumfeld.client.cluster import ClusterClient
@@ -26,6 +27,7 @@ from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.arguments import Configs, Headers, Key, Message, Seconds, Timestamp, Value
 from blumfeld.testing.helpers.client_thread import ClientThread
 from blumfeld.testing.helpers.names import unique_name
+from blumfeld.testing.services.sharing import check_programs
 from blumfeld.testing.watching import Watch, WatchThroughConsume
 
 if TYPE_CHECKING:
@@ -38,6 +40,8 @@ if TYPE_CHECKING:
     from blumfeld.testing.cluster_state import ClusterState
     from blumfeld.testing.helpers.matching.records import Expected, ExpectedHeaders
     from blumfeld.testing.registry import DecodedRecord, SchemaRegistry
+    from blumfeld.testing.services.command import Variables, Words
+    from blumfeld.testing.services.service import RunningService
     from blumfeld.testing.transactions import OpenTransaction
 
 T = TypeVar("T")
@@ -89,6 +93,7 @@ class Kafka:
         self._controlled: Cluster | None = None
         self._connect()
         self._connection = Connection(self._env, self._cluster, self._run, self._timeout_s)
+        self._connection.checks.append(lambda: check_programs(self.bootstrap_servers))
 
     @real_files()
     def _connect(self) -> None:
@@ -187,6 +192,37 @@ class Kafka:
 
     def __exit__(self, *exc: object) -> None:
         self.close()
+
+    # --- Services ---
+
+    def run(
+        self,
+        command: Words,
+        *,
+        reads: str | Iterable[str] | None = None,
+        env: Variables | None = None,
+        cwd: str | os.PathLike[str] | None = None,
+        timeout: Seconds | None = None,
+    ) -> RunningService:
+        """Start a program as `Cluster.run` does, and stop it at the end of the test.
+
+        It takes the same arguments, and `timeout` defaults to this client's `timeout_s`. `reads` needs brokers that the
+        test controls, so under `--kafka` it skips the test.
+
+        Returns:
+            The running program.
+        """
+        __tracebackhide__ = True
+        from blumfeld.testing.services import service
+        from blumfeld.testing.services.target import Target
+
+        cluster = self._controlled
+        if cluster is not None and cluster.bootstrap_servers == self.bootstrap_servers:  # a project can override it
+            target = cluster._service_target(lambda: self._registry or cluster._state.registry)
+        else:
+            target = Target(self.bootstrap_servers, lambda: self._connection, lambda: self._registry)
+        limit_s = self._timeout_s if timeout is None else arguments.seconds("timeout", timeout)
+        return service.run(target, command, reads, env, cwd, limit_s, ends_with_owner=True)
 
     # --- Topics ---
 

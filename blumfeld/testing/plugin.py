@@ -19,6 +19,7 @@ import pytest
 from blumfeld.testing.helpers import notices
 from blumfeld.testing.pytest_support import audit, chaos, chaos_options, marks, mocks, options, run_notice, short_names
 from blumfeld.testing.pytest_support.isolation import KEEP_OPTION, SharedClusters
+from blumfeld.testing.pytest_support.services import Services
 from blumfeld.testing.pytest_support.session_timeouts import SessionTimeouts
 from blumfeld.testing.pytest_support.shared_broker import BUILTIN as BUILTIN
 from blumfeld.testing.pytest_support.shared_broker import INI_OPTIONS as SHARED_BROKER_OPTIONS
@@ -130,6 +131,7 @@ def pytest_configure(config: pytest.Config) -> None:
         patch = pytest.MonkeyPatch()
         patch.setattr(differences, "is_verbose", True)
         config.add_cleanup(patch.undo)
+    config.pluginmanager.register(Services(config), "blumfeld-services")  # pytest calls later plugins first
     isolation = config.stash[ISOLATION] = SharedClusters(config)
     config.pluginmanager.register(isolation, "blumfeld-isolation")
     config.pluginmanager.register(UnfiredFaults(config, isolation), "blumfeld-unfired-faults")

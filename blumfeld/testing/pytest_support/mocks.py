@@ -22,6 +22,7 @@ _LAZY_PACKAGES: Final = (
     "testing.helpers",
     "testing.helpers.matching",
     "testing.isolation",
+    "testing.services",
 )
 
 

@@ -25,6 +25,7 @@ from blumfeld.testing.pytest_support.summary import SummarySection
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster import Cluster
+    from blumfeld.testing.registry import SchemaRegistry
 
 BUILTIN: Final = "builtin"
 ENV: Final = "blumfeld_env"
@@ -99,22 +100,31 @@ class SharedBroker:
             raise pytest.UsageError(
                 f"{ENV}: {{registry}} has no value for the external cluster given by --kafka: add --kafka-registry URL"
             )
-        from blumfeld.client.cluster import parse_servers
-
-        with _usage_errors("--kafka"):
-            host, port = parse_servers(servers)[0]
-        values = {
-            broker_options.SERVERS: servers,
-            "host": f"[{host}]" if ":" in host else host,
-            "port": str(port),
-            broker_options.REGISTRY: registry or "",
-        }
         self._servers = servers
-        self.variables = {name: broker_options.fill(template, values) for name, template in self._templates.items()}
+        with _usage_errors("--kafka"):
+            self.variables = self._fill(servers, registry or "")
         patch = pytest.MonkeyPatch()
         self._config.add_cleanup(patch.undo)
         for name, value in self.variables.items():
             patch.setenv(name, value)
+
+    def _fill(self, servers: str, registry: str) -> dict[str, str]:
+        from blumfeld.client.cluster import parse_servers
+
+        host, port = parse_servers(servers)[0]
+        values = {
+            broker_options.SERVERS: servers,
+            "host": f"[{host}]" if ":" in host else host,
+            "port": str(port),
+            broker_options.REGISTRY: registry,
+        }
+        return {name: broker_options.fill(template, values) for name, template in self._templates.items()}
+
+    def variables_for(self, servers: str, registry: SchemaRegistry | None) -> dict[str, str]:
+        """Return the variables of `blumfeld_env` for a program of any cluster."""
+        if not self._templates or servers == self._servers:
+            return self.variables
+        return self._fill(servers, _url_with_credentials(registry.url, registry.user_info) if registry else "")
 
     def _start_early(self, *, has_registry: bool) -> Cluster:
         from blumfeld.launch.processes.broker import StartFailed

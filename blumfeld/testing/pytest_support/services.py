@@ -1,0 +1,100 @@
+"""Tie the programs of `run` to the tests and fixtures that start them. `services/sharing.py` has the rules."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+import pytest
+
+from blumfeld.testing.pytest_support import mocks, options
+from blumfeld.testing.pytest_support.shared_broker import BUILTIN, SHARED_BROKER
+from blumfeld.testing.services import sharing
+from blumfeld.testing.services.owners import Owner, frameworks, owners
+
+if TYPE_CHECKING:
+    from blumfeld.testing.registry import SchemaRegistry
+
+OUTPUT_SECTION: Final = "Kafka services"
+
+
+class Services:
+    """The pytest plugin for the programs of `run`. Its setup hook must run after that of the isolation."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        self._config = config
+        self._item: pytest.Item | None = None
+        self._test: Owner | None = None
+        self._failed_earlier: list[sharing.Shared] = []
+        frameworks.append(self)
+        config.add_cleanup(partial(frameworks.remove, self))
+
+    def variables(self, bootstrap_servers: str, registry: SchemaRegistry | None) -> Mapping[str, str]:
+        return self._config.stash[SHARED_BROKER].variables_for(bootstrap_servers, registry)
+
+    def skip_if_external(self) -> None:
+        __tracebackhide__ = True
+        if self._config.option.blumfeld != BUILTIN:
+            reason = "run(reads=...) observes its brokers, so it cannot use the external cluster given by --kafka"
+            pytest.skip(options.respell(self._config, reason))
+
+    def pytest_runtest_setup(self, item: pytest.Item) -> None:
+        self._end_test()
+        self._item, self._test = item, Owner(is_test=True, add_finalizer=item.addfinalizer)
+        owners.append(self._test)
+        for program in sharing.programs:
+            program.begin_report()
+        self._failed_earlier = sharing.begin_test()
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_fixture_setup(self, fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any, None]:
+        """Make a fixture with a wider scope the owner of the programs that it starts."""
+        if isinstance(request.node, pytest.Item):
+            yield
+            return
+        owner = Owner(is_test=False, add_finalizer=request.addfinalizer)
+        if fixturedef.argname in getattr(self._item, "fixturenames", ()):  # otherwise any test may be about to ask
+            owner.is_used = partial(self._is_requested, fixturedef.argname)
+        request.addfinalizer(partial(sharing.end_owner, owner))  # the first finalizer runs last
+        owners.append(owner)
+        yield
+        owners.remove(owner)
+        if self._test:
+            self._test.reports += owner.reports
+
+    def _is_requested(self, fixture: str) -> bool:
+        """Return whether the current test has requested a fixture, also with `getfixturevalue`."""
+        return fixture in getattr(getattr(self._item, "_request", None), "fixturenames", ())
+
+    def pytest_runtest_call(self) -> None:
+        """Fail a test that shares a program that had failed before it, even if the test makes no wait."""
+        __tracebackhide__ = True
+        for program in self._failed_earlier:
+            program.check()
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
+        if self._test:
+            self._test.add_finalizer = None  # pytest accepts no more finalizers
+        yield
+        self._end_test()
+
+    def pytest_sessionfinish(self) -> None:
+        self._end_test()  # Ctrl-C skips the teardown hook
+
+    def _end_test(self) -> None:
+        test, self._test = self._test, None
+        if test:
+            owners.remove(test)
+            sharing.end_owner(test)
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_makereport(self) -> Generator[None, Any, None]:
+        """Add what the programs have printed during a failed test to its report."""
+        outcome = yield
+        if outcome.excinfo is None and outcome.get_result().failed and self._test:
+            with mocks.reporting(outcome.get_result(), OUTPUT_SECTION):
+                reports = dict.fromkeys([*(each.report for each in sharing.used_programs()), *self._test.reports])
+                if lines := [line for report in reports for line in report()]:
+                    outcome.get_result().sections.append((OUTPUT_SECTION, "\n".join(lines)))

@@ -1,0 +1,106 @@
+"""Check the arguments of `run`."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import sys
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, TypeAlias
+
+from blumfeld.env.unpatched import real_files
+from blumfeld.testing.helpers import arguments
+from blumfeld.testing.helpers.arguments import ConfigValue
+
+Path: TypeAlias = str | os.PathLike[str]
+Words: TypeAlias = Path | Sequence[Path | int]
+Variables: TypeAlias = Mapping[str, ConfigValue | None]
+
+_QUOTED: Final = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.""")
+_OPERATOR: Final = re.compile(r"\|\|?|&&?|;|[\d&]?>>?(?:&\d|[\w/.]+)?|<")
+_ASSIGNMENT: Final = re.compile(r"[A-Za-z_]\w*=")
+
+
+@dataclass(frozen=True)
+class Command:
+    """A program with all that a later start needs, whichever test is then running.
+
+    Attributes:
+        name: The command as the user gave it, on one line, for messages.
+        inherited: The variables of this process at the time of `run`.
+        variables: The `env` argument. None removes a variable.
+    """
+
+    name: str
+    words: list[str]
+    reads: list[str]
+    cwd: str
+    inherited: dict[str, str]
+    variables: dict[str, str | None]
+
+
+@real_files()
+def parse_command(
+    command: Words, reads: str | Iterable[str] | None, env: Variables | None, cwd: Path | None
+) -> Command:
+    """Convert the arguments of `run`. Raises TypeError, ValueError or FileNotFoundError."""
+    words = _words(command)
+    if not words:
+        raise ValueError("command: expected a program and its arguments, got an empty command")
+    name = " ".join(shlex.join(words).split())
+    if words[0] in ("python", "python3"):
+        words[0] = sys.executable
+    directory = os.path.abspath(os.curdir if cwd is None else cwd)
+    if not os.path.isdir(directory):
+        raise FileNotFoundError(f"cwd: there is no directory {directory}")
+    topics = reads if isinstance(reads, Iterable) and not isinstance(reads, str | bytes) else [reads]
+    names = [] if reads is None else [arguments.text("reads", topic) for topic in topics]
+    return Command(f"`{_shorten(name)}`", words, list(dict.fromkeys(names)), directory, dict(os.environ), _env(env))
+
+
+def _shorten(name: str, limit: int = 200) -> str:
+    return name if len(name) <= limit else f"{name[: limit // 2]}…{name[-limit // 2 :]}"
+
+
+def _words(command: Words) -> list[str]:
+    if isinstance(command, str):
+        return _split(command)
+    words = [command] if isinstance(command, os.PathLike) else command
+    if not isinstance(words, list | tuple):
+        raise TypeError(f"command: expected a string or a list, got {command!r:.60}")
+    return [str(word) if type(word) is int else _path_or_text(word) for word in words]
+
+
+def _path_or_text(word: object) -> str:
+    return arguments.text("command", os.fspath(word) if isinstance(word, os.PathLike) else word)
+
+
+def _split(command: str) -> list[str]:
+    """Split a command at white space outside quotes. Reject syntax that only a shell would carry out."""
+    lexer = shlex.shlex(command, posix=True)
+    lexer.whitespace_split, lexer.commenters = True, ""
+    if os.sep == "\\":
+        lexer.escape = ""
+    try:
+        words = list(lexer)
+    except ValueError as error:
+        raise ValueError(f"command: cannot split {command!r} ({error}): pass a list of words instead") from None
+    if _ASSIGNMENT.match(command.lstrip()):
+        raise ValueError(f"command: no shell runs the command, so {words[0]!r} sets no variable: pass it in env=")
+    if operator := next(filter(_OPERATOR.fullmatch, _QUOTED.sub("''", command).split()), None):
+        raise ValueError(
+            f"command: no shell runs the command, so {operator!r} has no effect: "
+            f"quote it if it is an argument, or pass {['sh', '-c', command]}"
+        )
+    return words
+
+
+def _env(env: Variables | None) -> dict[str, str | None]:
+    if env is None:
+        return {}
+    if not isinstance(env, Mapping):
+        raise TypeError(f"env: expected a mapping of names to values, got {env!r:.60}")
+    given = arguments.configs({name: value for name, value in env.items() if value is not None})
+    return {arguments.text("env", name): given.get(name) for name in env}

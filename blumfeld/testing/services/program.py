@@ -1,0 +1,283 @@
+"""Start and stop a program of `run`, and decide whether its exit is a failure.
+
+No thread watches a program, because it could not avoid a test's mocks. An exit is noticed by the next call that depends
+on it. That call ends the program's other processes and removes its group members.
+"""
+
+from __future__ import annotations
+
+import atexit
+import signal
+import sys
+import tempfile
+import threading
+from contextlib import ExitStack, nullcontext, suppress
+from typing import Final
+
+from blumfeld.env.unpatched import real_files
+from blumfeld.testing import client_activity
+from blumfeld.testing.helpers.notices import note
+from blumfeld.testing.helpers.polling import blocked_loop_hint, poll
+from blumfeld.testing.services.command import Command
+from blumfeld.testing.services.output import Output
+from blumfeld.testing.services.owners import current_owner, frameworks, is_in_test
+from blumfeld.testing.services.reading import Reading
+from blumfeld.testing.services.sharing import programs
+from blumfeld.testing.services.target import Target
+
+if sys.platform == "win32":
+    from blumfeld.env.platform.windows_tree import ProcessTree, own_ports
+else:
+    from blumfeld.env.platform.posix_tree import ProcessTree, own_ports
+
+STOP_TIMEOUT_S: Final = 5.0
+LAST_LINES: Final = 20
+REPORTED_LINES: Final = 200
+
+_starting: Final = threading.Lock()
+"""Held until a program reads its topics, because the members that join a group meanwhile count as its own."""
+
+
+class ServiceFailed(AssertionError):
+    """A program of `run` has exited unexpectedly. The message has its exit code and its last lines."""
+
+
+class Program:
+    """All starts of one command.
+
+    Attributes:
+        owner: The test or fixture that called `run`, if any.
+        is_closed: Whether its user is done with the program, so that it is never restarted.
+        is_in_block: Whether a `with` block holds the program.
+        failure: The description of an unexpected exit of the latest start.
+        is_reported: Whether `failure` has been raised.
+    """
+
+    def __init__(self, command: Command, target: Target, timeout_s: float) -> None:
+        self.command = command
+        self.target = target
+        self.bootstrap_servers = target.bootstrap_servers
+        self.owner = current_owner()
+        self.output = Output()
+        self.is_closed = self.is_in_block = self.is_reported = False
+        self.failure: str | None = None
+        self._timeout_s = timeout_s
+        self._tree: ProcessTree | None = None
+        """The processes of the latest start, until their end has been noticed."""
+        self._cleanup = ExitStack()
+        self._exit_code = 0
+        self._is_exit_expected = False
+        self._reading: Reading | None = None
+        self._output_start = self._report_start = 0
+        self._lock = threading.RLock()  # `kafka.aio` calls from several threads
+
+    # --- Starting ---
+
+    def start(self) -> None:
+        """Start the program, and wait until it reads its topics. If that fails, no process is left."""
+        __tracebackhide__ = True
+        if self.is_running():
+            raise RuntimeError(f"{self.command.name} is still running: call stop() or kill() before start()")
+        if self.command.reads and self.target.describe is None:
+            if frameworks:
+                frameworks[-1].skip_if_external()
+            raise RuntimeError(
+                f"reads: cannot observe the brokers at {self.bootstrap_servers}, because they are external to "
+                "this test: remove the argument, or call run() on a Cluster"
+            )
+        with _starting if self.command.reads else nullcontext():
+            controls = self.target.get_controls()
+            client_activity.start_tracking(controls)  # otherwise the brokers cannot tell that a member has departed
+            if self._reading is not None:
+                client_activity.remove_departed(controls)  # a broker may have been unavailable at the exit
+            self._reading = (
+                Reading(self.target, self.command.reads, self._foreign_ports) if self.command.reads else None
+            )
+            try:
+                self._launch()
+                if self._reading:
+                    self._wait_for(self._reading)
+            except BaseException:
+                self.is_reported = True
+                self._end(None)
+                raise
+
+    def resume_reading(self) -> None:
+        """Before a test, make the program read its topics again unless it has failed. An error becomes its failure."""
+        if self.has_failed() or self._reading is None:
+            return
+        try:
+            if not self.is_running():
+                self.target.start_brokers()
+                self.start()
+            elif self._reading.create_topics():
+                self._wait_for(self._reading)
+        except Exception as error:  # noqa: BLE001  the test fails with it, instead of the setup
+            self.failure = self.failure or f"cannot restart {self.command.name}: {error}"
+
+    @real_files()
+    def _launch(self) -> None:
+        command = self.command
+        self.failure, self._output_start = None, self.output.end
+        self.is_closed = self.is_reported = self._is_exit_expected = False
+        tree = ProcessTree()
+        with self._lock, ExitStack() as cleanup:
+            directory = cleanup.enter_context(
+                tempfile.TemporaryDirectory(None, "blumfeld-", ignore_cleanup_errors=True)
+            )
+            atexit.register(tree.kill)
+            cleanup.callback(atexit.unregister, tree.kill)
+            cleanup.callback(tree.kill)
+            variables = self.target.variables(command, directory)
+            try:
+                tree.launch(command.words, variables, self.output.read_from, command.cwd)
+            except OSError as error:
+                raise type(error)(
+                    f"cannot start {command.name}: {error.strerror}: {command.words[0]}. The first word must be an "
+                    f"executable file in PATH, or a path to one from {command.cwd}"
+                ) from None
+            self._tree, self._cleanup = tree, cleanup.pop_all()
+        if self not in programs:
+            programs.append(self)
+
+    def _wait_for(self, reading: Reading) -> None:
+        __tracebackhide__ = True
+        topics = ", ".join(self.command.reads)
+        if poll(lambda: reading.is_complete() or not self.is_running(), self._timeout_s) and self.is_running():
+            return
+        if not self.is_running() and self._exit_code == 0 and reading.has_tried_all():
+            return  # a job has processed the existing records
+        if self.is_running():
+            problem = f"Timed out after {self._timeout_s:g} s waiting until {self.command.name} reads {topics}"
+            self.failure = self._with_last_lines(f"{problem}: {reading.describe()}")
+            raise TimeoutError(self.failure)
+        self.failure = self._with_last_lines(f"{self.command.name} {self.status()} before it was reading {topics}")
+        raise ServiceFailed(self.failure)
+
+    @real_files()
+    def local_ports(self) -> set[int]:
+        """Return the local ports of the program's sockets, as far as they can be read."""
+        return tree.local_ports() if (tree := self._tree) else set()
+
+    @real_files()
+    def _foreign_ports(self) -> set[int]:
+        # Connections to different brokers can have the same local port.
+        return own_ports().union(*(each.local_ports() for each in programs if each is not self)) - self.local_ports()
+
+    # --- Ending ---
+
+    def is_running(self) -> bool:
+        """Return whether the program's first process runs."""
+        self.notice_exit()
+        return self._tree is not None
+
+    def notice_exit(self) -> None:
+        """If the program has exited by itself, clean up after it, and note a failure."""
+        tree = self._tree
+        if tree is None or tree.exit_code is None:
+            return
+        with self._lock:
+            if self._tree is tree:
+                self._clean_up(tree)
+                if self._exit_code and not self._is_exit_expected:
+                    self.failure = self._with_last_lines(f"{self.command.name} {self.status()}")
+
+    def _end(self, timeout_s: float | None) -> None:
+        """Send SIGTERM and wait for `timeout_s`, unless that is None. Then kill what is left."""
+        with self._lock:
+            self.notice_exit()
+            if (tree := self._tree) is None:
+                return
+            self._is_exit_expected = True
+            try:
+                if timeout_s is not None:
+                    real_files()(tree.terminate)(others_after_s=timeout_s / 2)
+                    poll(real_files()(tree.has_stopped), timeout_s)
+            finally:
+                self._clean_up(tree)
+
+    def _clean_up(self, tree: ProcessTree) -> None:
+        with real_files():
+            self._cleanup.close()
+        self._exit_code = tree.exit_code or 0
+        client_activity.remove_departed(self.target.get_controls())
+        self._tree = None
+
+    def stop(self, timeout_s: float | None = STOP_TIMEOUT_S) -> int:
+        """End the program, and return its exit code. Outside a test and a `with` block, that is for good."""
+        self._end(timeout_s)
+        if not is_in_test() and not self.is_in_block:
+            self.close()
+        return self._exit_code
+
+    def wait(self, timeout_s: float | None) -> int:
+        """Wait until the program exits, accept that exit, and return its code. Raises TimeoutError."""
+        __tracebackhide__ = True
+        limit_s = self._timeout_s if timeout_s is None else timeout_s
+        self._is_exit_expected = True
+        try:
+            has_exited = poll(lambda: not self.is_running(), limit_s)
+        finally:
+            self._is_exit_expected = False
+        if not has_exited:
+            problem = f"Timed out after {limit_s:g} s waiting until {self.command.name} exits"
+            raise TimeoutError(self._with_last_lines(f"{problem}; {blocked_loop_hint()}".removesuffix("; ")))
+        self.failure = None
+        return self.stop(None)
+
+    def close(self) -> None:
+        """Stop the program for good. A failure that nothing has reported still fails the next wait or assertion."""
+        self._end(STOP_TIMEOUT_S)
+        self.is_closed, self.is_in_block = True, False
+        if self.failure is None or self.is_reported:
+            self._unlist()
+
+    def discard(self) -> None:
+        """Stop the program for good, and note its failure if nothing has reported that."""
+        self.close()
+        self._unlist()
+        if self.failure is not None and not self.is_reported:
+            note(f"no wait or assertion noticed that {self.failure}", key=f"failure of {self.command.name}")
+
+    def _unlist(self) -> None:
+        with suppress(ValueError):
+            programs.remove(self)
+
+    # --- Reporting ---
+
+    def has_failed(self) -> bool:
+        """Return whether the latest start has failed."""
+        self.notice_exit()
+        return self.failure is not None
+
+    def check(self) -> None:
+        """Raise `ServiceFailed` if the program has failed."""
+        __tracebackhide__ = True
+        if self.has_failed():
+            self.is_reported = True
+            if self.is_closed:
+                self._unlist()
+            raise ServiceFailed(self.failure)
+
+    def status(self) -> str:
+        """Describe the state of the latest start, such as `exited with code 1`."""
+        if self.is_running():
+            return "is running"
+        with suppress(ValueError):
+            return f"was ended by {signal.Signals(-self._exit_code).name} (exit code {self._exit_code})"
+        return f"exited with code {self._exit_code}"
+
+    def begin_report(self) -> None:
+        """Leave the output so far out of the next failure report."""
+        self._report_start = self.output.end
+
+    def report(self) -> list[str]:
+        """Describe the program's state, and its output since `begin_report`."""
+        heading = f"{self.command.name} {self.status()}"
+        lines = self.output.last_lines(self._report_start, REPORTED_LINES)
+        heading += ". Its output during this test:" if lines else ", and printed nothing during this test"
+        return [heading, *(f"  {line}" for line in lines)]
+
+    def _with_last_lines(self, problem: str) -> str:
+        lines = self.output.last_lines(self._output_start, LAST_LINES)
+        return "\n  ".join([f"{problem}. {'Its last lines:' if lines else 'It printed nothing'}", *lines])

@@ -1,0 +1,174 @@
+"""Decide whether a program reads its topics, so that it misses no record even if it starts at `latest`.
+
+A connection is the program's if it was opened after the start, and neither this process nor another program holds it.
+The program's own sockets cannot decide that, because it may run in a container. Likewise, a group member is the
+program's if it has joined since the start.
+
+The program reads a topic if its groups are stable, and one of these holds:
+
+1. It fetches every partition from a valid position.
+2. It fetches those that its groups have assigned to it, and the other members have fetched the rest since the
+   rebalance. A member without a committed offset chooses its position again after a rebalance.
+3. It fetches some partitions without such an assignment, and has added none for `SETTLE_S`. Only the program knows
+   which partitions it has chosen.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final
+
+from blumfeld.client.admin import group_members
+from blumfeld.client.errors import RequestFailed
+from blumfeld.client.groups import Groups
+from blumfeld.control.client import ControlError
+from blumfeld.env.printable import printable
+from blumfeld.env.unpatched import real_time
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.testing import client_activity
+
+if TYPE_CHECKING:
+    from blumfeld.client.admin.group_members import Group, Partition
+    from blumfeld.testing.client_activity import Connection
+    from blumfeld.testing.services.target import Target
+
+SETTLE_S: Final = 2.0
+MAX_SHOWN_NAMES: Final = 10
+
+
+class Reading:
+    """The progress of one start of a program towards reading its topics. Create it just before that start.
+
+    Args:
+        get_foreign_ports: A function that returns the local ports of this process and of the other programs.
+    """
+
+    def __init__(self, target: Target, topics: Sequence[str], get_foreign_ports: Callable[[], set[int]]) -> None:
+        self._target = target
+        self._topics = topics
+        self._get_foreign_ports = get_foreign_ports
+        self._topic_ids: dict[str, bytes] = {}
+        self._wanted: set[Partition] = set()
+        self._is_own: dict[str, bool] = {}
+        self._connections: list[Connection] = []
+        self._groups: list[Group] = []
+        self._fetched: set[Partition] = set()
+        self._changed_s = 0.0
+        self._requests_at_rebalance: dict[str, int] | None = None
+        self.create_topics()
+        connection = target.connect()
+        listed = connection.run(Groups(connection.client).listed())
+        groups = self._describe_groups(group.group_id for group in listed if group.group_state != "Empty")
+        self._earlier_members = {member.id for group in groups for member in group.members}
+        self._mark = client_activity.start_tracking(target.get_controls())
+        if not self._mark:
+            raise ControlError("reads: no broker can be observed: start the brokers, with blumfeld.control.port=0")
+
+    def create_topics(self) -> bool:
+        """Create the missing topics. Return whether any topic is another one than at the last call."""
+        connection, earlier_ids = self._target.connect(), self._topic_ids
+        client, self._topic_ids, self._wanted = connection.client, {}, set()
+        for name in self._topics:
+            if connection.run(connection.is_unknown(name)):
+                try:
+                    connection.run(client.create_topic(name))
+                except RequestFailed as error:
+                    if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:  # a running client can create it first
+                        raise
+            topic = connection.run(client.topic(name, leading=()))
+            self._topic_ids[name] = topic.topic_id
+            self._wanted |= {(name, partition.partition_index) for partition in topic.partitions}
+        return self._topic_ids != earlier_ids
+
+    def is_complete(self) -> bool:
+        """Ask the brokers, and return whether the program reads all its topics."""
+        self._observe()
+        if any(group.state != "Stable" for group in self._groups):
+            self._changed_s, self._requests_at_rebalance = real_time.monotonic(), None
+            return False
+        missing = self._wanted - self._fetched
+        left_to_others = missing & self._assigned(is_own=False) - self._assigned(is_own=True)
+        if left_to_others and not self._have_others_fetched(left_to_others):
+            return False
+        missing -= left_to_others
+        if not missing:
+            return True
+        has_begun = {topic for topic, _ in missing} <= {topic for topic, _ in self._fetched}
+        has_settled = real_time.monotonic() - self._changed_s >= SETTLE_S
+        return has_begun and has_settled and missing.isdisjoint(self._assigned(is_own=True))
+
+    def has_tried_all(self) -> bool:
+        """Return whether the program has fetched from each topic, also on connections that are now closed."""
+        self._observe()
+        return all(any(topic in each.reads for each in self._connections) for topic in self._topics)
+
+    def _observe(self) -> None:
+        found = client_activity.connections(self._target.get_controls(), after=self._mark)
+        if found is None:
+            return
+        if unknown := [each.id for each in found if each.id not in self._is_own]:
+            details, foreign = self._details(), self._get_foreign_ports()
+            self._is_own |= {name: details.get(name, {}).get("port") not in foreign for name in unknown}
+        self._connections = [each for each in found if self._is_own[each.id]]
+        groups = self._describe_groups({name for each in self._connections for name in each.groups})
+        self._groups = [group for group in groups if {each.id for each in group.members} - self._earlier_members]
+        fetched = self._wanted & set().union(*(each.positions for each in self._connections))
+        if fetched != self._fetched:
+            self._fetched, self._changed_s = fetched, real_time.monotonic()
+
+    def _details(self) -> dict[str, dict[str, Any]]:
+        """Return the entries of the `clients` endpoint by `Connection.id`."""
+        details: dict[str, dict[str, Any]] = {}
+        for control in self._target.get_controls():
+            prefixes = {name.partition("/")[2]: name for name in client_activity.start_tracking([control])}
+            with suppress(ControlError):  # the next observation is then unknown too
+                details |= {f"{prefixes[c['listener']]}/{c['connection']}": c for c in control.call("clients")}
+        return details
+
+    def _describe_groups(self, names: Iterable[str]) -> list[Group]:
+        connection, groups = self._target.connect(), []
+        for name in sorted(names):
+            with suppress(RequestFailed):  # the group does not exist yet
+                groups.append(connection.run(group_members.group(connection.client, name)))
+        return groups
+
+    def _assigned(self, *, is_own: bool) -> set[Partition]:
+        members = (each for group in self._groups for each in group.members)
+        return set().union(*(each.assignment for each in members if (each.id not in self._earlier_members) == is_own))
+
+    def _have_others_fetched(self, partitions: set[Partition]) -> bool:
+        """Return whether each partition was in a fetch that began after the groups were first seen to be stable."""
+        details = self._details()
+        if self._requests_at_rebalance is None:
+            self._requests_at_rebalance = {name: each["requests"] for name, each in details.items()}
+        fetching = {
+            name
+            for name, each in details.items()
+            if each["last_api"].endswith("FETCH") and each["requests"] > self._requests_at_rebalance.get(name, 0)
+        }
+        connections = client_activity.connections(self._target.get_controls()) or ()
+        return partitions <= set().union(*(each.current for each in connections if each.id in fetching))
+
+    def describe(self) -> str:
+        """Describe what the program has done instead of reading its topics."""
+        if not self._connections:
+            return (
+                f"it never connected to {self._target.bootstrap_servers}, or sent no valid request. It gets that "
+                "address in KAFKA_BOOTSTRAP_SERVERS: if it reads another variable, set that one with env="
+            )
+        reads = {topic for each in self._connections for topic in each.reads}
+        facts = [f"it connected, and fetched {_list(reads) or 'no topic'}"]
+        if reads.intersection(self._topics) and (missing := self._wanted - self._fetched):
+            facts.append(f"it has no valid position in {_list(f'{topic}-{index}' for topic, index in missing)}")
+        if writes := _list(topic for each in self._connections for topic in each.writes):
+            facts.append(f"it produced to {writes}")
+        facts += [f"its group {each.id} is {each.state} with {len(each.members)} member(s)" for each in self._groups]
+        if errors := _list(error for each in self._connections for error in each.errors):
+            facts.append(f"it received the errors {errors}")
+        return printable("; ".join(facts))
+
+
+def _list(names: Iterable[str]) -> str:
+    unique = sorted(set(names))
+    return ", ".join(unique[:MAX_SHOWN_NAMES]) + (", …" if len(unique) > MAX_SHOWN_NAMES else "")

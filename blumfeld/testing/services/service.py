@@ -1,0 +1,109 @@
+"""`RunningService`, the result of `run`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Self
+
+from blumfeld.testing.helpers import arguments
+from blumfeld.testing.services.command import Path, Variables, Words, parse_command
+from blumfeld.testing.services.program import STOP_TIMEOUT_S, Program
+
+if TYPE_CHECKING:
+    from blumfeld.testing.helpers.arguments import Seconds
+    from blumfeld.testing.services.target import Target
+
+
+def run(
+    target: Target,
+    command: Words,
+    reads: str | Iterable[str] | None,
+    env: Variables | None,
+    cwd: Path | None,
+    timeout_s: float,
+    *,
+    ends_with_owner: bool,
+) -> RunningService:
+    """Start a program. With `ends_with_owner`, it is stopped at the end of the current test or fixture."""
+    __tracebackhide__ = True
+    program = Program(parse_command(command, reads, env, cwd), target, timeout_s)
+    if program.owner is not None:
+        program.owner.reports.append(program.report)
+        if ends_with_owner:
+            program.owner.call_at_end(program.close)
+    try:
+        program.start()
+    except BaseException:
+        program.discard()
+        raise
+    return RunningService(program)
+
+
+class RunningService:
+    """A program that `Cluster.run` or `Kafka.run` has started, with all the processes that it creates.
+
+    As a context manager, it stops the program at the end of the block.
+
+    An exit with a code other than 0 is a failure, unless `stop` or `kill` caused it or `wait` has returned it. After a
+    failure, the waits and assertions of `Kafka` raise `ServiceFailed`.
+    """
+
+    def __init__(self, program: Program) -> None:
+        self._program = program
+
+    def __repr__(self) -> str:
+        return f"<RunningService {self._program.command.name}, {self._program.status()}>"
+
+    @property
+    def output(self) -> str:
+        """The last 4 MiB of the standard output and error of all starts, as text."""
+        self._program.notice_exit()
+        return self._program.output.text()
+
+    def start(self) -> None:
+        """Start the program again after it has ended, and wait until it reads the topics of `reads`.
+
+        Raises:
+            RuntimeError: If the program is still running.
+            ServiceFailed: If the program ends before it reads the topics.
+            TimeoutError: If it does not read them in time. The program is then killed.
+        """
+        __tracebackhide__ = True
+        self._program.start()
+
+    def stop(self, timeout: Seconds = STOP_TIMEOUT_S) -> int:
+        """Send SIGTERM, and wait until the program has ended. On Windows, this is the same as `kill`.
+
+        Args:
+            timeout: The time after which the program is killed, in seconds or as a timedelta.
+
+        Returns:
+            The exit code, or the negative number of the signal that ended the program.
+        """
+        return self._program.stop(arguments.seconds("timeout", timeout))
+
+    def kill(self) -> int:
+        """Kill the program, as SIGKILL does, and return its exit code."""
+        return self._program.stop(None)
+
+    def wait(self, timeout: Seconds | None = None) -> int:
+        """Wait until the program exits by itself. That exit is then no failure, whatever its code.
+
+        Args:
+            timeout: How long to wait, in seconds or as a timedelta. The default is the `timeout` of `run`.
+
+        Returns:
+            The exit code, or the negative number of the signal that ended the program.
+
+        Raises:
+            TimeoutError: If the program still runs after the timeout. It is left running.
+        """
+        __tracebackhide__ = True
+        return self._program.wait(None if timeout is None else arguments.seconds("timeout", timeout))
+
+    def __enter__(self) -> Self:
+        self._program.is_in_block = True
+        return self
+
+    def __exit__(self, *exc: object) -> None:
+        self._program.close()

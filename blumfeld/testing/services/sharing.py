@@ -1,0 +1,86 @@
+"""Decide how long a program lasts, which tests its failure concerns, and when it is restarted.
+
+Programs are found by the address of their cluster, so that every client of that cluster sees their failures.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from typing import Final, Protocol
+
+from blumfeld.testing.services.owners import Owner, current_owner, is_in_test, owners
+
+
+class Shared(Protocol):
+    """The part of `Program` that this module uses. Importing that class would slow down every pytest run."""
+
+    owner: Owner | None
+    bootstrap_servers: str
+
+    def is_running(self) -> bool: ...
+    def has_failed(self) -> bool: ...
+    def check(self) -> None: ...
+    def resume_reading(self) -> None: ...
+    def stop(self) -> int: ...
+    def discard(self) -> None: ...
+    def begin_report(self) -> None: ...
+    def report(self) -> list[str]: ...
+    def local_ports(self) -> set[int]: ...
+
+
+programs: Final[list[Shared]] = []
+"""The programs that run, that may be restarted, or whose failure still concerns a test."""
+
+
+def used_programs(bootstrap_servers: str | None = None) -> list[Shared]:
+    """Return the programs that the current test uses, of one cluster or of all."""
+    found = [each for each in programs if bootstrap_servers in (None, each.bootstrap_servers)]
+    return [each for each in found if each.owner is None or each.owner.has_ended or each.owner.is_used()]
+
+
+def check_programs(bootstrap_servers: str) -> None:
+    """Raise `ServiceFailed` if a program of this cluster has failed, and the current test uses it."""
+    __tracebackhide__ = True
+    for program in used_programs(bootstrap_servers):
+        program.check()
+
+
+def begin_test(bootstrap_servers: str | None = None) -> list[Shared]:
+    """Make the shared programs read their topics again, and return those that have failed."""
+    for program in used_programs(bootstrap_servers):
+        if not (program.owner and program.owner.has_ended):
+            program.resume_reading()
+    return [program for program in used_programs(bootstrap_servers) if program.has_failed()]
+
+
+def end_owner(owner: Owner) -> None:
+    """Stop the programs that end with a test or fixture.
+
+    A program of `Cluster.run` can outlive its owner. It is then discarded with the first owner that finds it ended.
+    """
+    owner.has_ended = True
+    owner.cleanup.close()
+    for program in programs:
+        if program.owner and program.owner.has_ended and not program.is_running():
+            program.discard()
+
+
+def stop_programs(bootstrap_servers: str) -> None:
+    """Stop the programs of a cluster. If a test does that to a shared program, the next test restarts it."""
+    with ExitStack() as stack:
+        for program in programs:
+            if program.bootstrap_servers == bootstrap_servers:
+                is_shared = is_in_test() and program.owner is not current_owner()
+                stack.callback(program.stop if is_shared else program.discard)
+
+
+@contextmanager
+def isolated_block(get_servers: Callable[[], str], isolation: AbstractContextManager[None]) -> Iterator[None]:
+    """Run a block of `Cluster.isolated` as a test, whose programs end before the cleanup of `isolation`."""
+    with isolation, ExitStack() as stack:
+        begin_test(get_servers())
+        owners.append(owner := Owner(is_test=True))
+        stack.callback(owners.remove, owner)
+        stack.callback(end_owner, owner)
+        yield

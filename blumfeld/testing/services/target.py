@@ -1,0 +1,61 @@
+"""The cluster of a program, and the environment variables with which the program finds it."""
+
+from __future__ import annotations
+
+import os
+import sys
+import sysconfig
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from blumfeld.testing.services.owners import frameworks
+
+if TYPE_CHECKING:
+    from blumfeld.control.client import Control
+    from blumfeld.node.ready_file import Ready
+    from blumfeld.testing.connection import Connection
+    from blumfeld.testing.registry import SchemaRegistry
+    from blumfeld.testing.services.command import Command
+
+
+@dataclass(frozen=True)
+class Target:
+    """The cluster of a program. The functions are called for each start, because a cluster can be restarted.
+
+    Attributes:
+        describe: A function that returns the content of the cluster's ready file, or None for an external cluster.
+    """
+
+    bootstrap_servers: str
+    connect: Callable[[], Connection]
+    get_registry: Callable[[], SchemaRegistry | None]
+    get_controls: Callable[[], list[Control]] = list
+    start_brokers: Callable[[], None] = lambda: None
+    describe: Callable[[], Ready] | None = None
+
+    def variables(self, command: Command, directory: str) -> dict[str, str]:
+        """Return the variables of a start, and write the files that they name into `directory`."""
+        from blumfeld.launch.processes.client_tools import install_client_tools
+        from blumfeld.launch.processes.command_environment import command_environment
+        from blumfeld.launch.processes.registry_environment import with_registry
+
+        variables = {"PYTHONUNBUFFERED": "1", **command.inherited, "KAFKA_BOOTSTRAP_SERVERS": self.bootstrap_servers}
+        if self.describe is not None:
+            ready, ready_file = self.describe(), os.path.join(directory, "ready.json")
+            ready.write(ready_file)
+            variables = command_environment(ready, ready_file, variables)
+            variables |= {"BLUMFELD_CLUSTER_CONTROL": ready.cluster_control} if ready.cluster_control else {}
+        if registry := self.get_registry():
+            variables = with_registry(variables, registry.url, registry.user_info or "")
+        if frameworks:
+            variables |= frameworks[-1].variables(self.bootstrap_servers, registry)
+        variables["PATH"] = _with_scripts(variables.get("PATH", os.defpath))
+        variables |= install_client_tools(os.path.join(directory, "bin"), variables)
+        return {name: value for name, value in (variables | command.variables).items() if value is not None}
+
+
+def _with_scripts(path: str) -> str:
+    """Put the programs of the tests' Python environment in a PATH. A virtual environment comes first, as if active."""
+    scripts = sysconfig.get_path("scripts")
+    return os.pathsep.join((scripts, path) if sys.prefix != sys.base_prefix else (path, scripts))
