@@ -44,6 +44,33 @@ class Connection(NamedTuple):
     """The errors that the connection has received, such as `METADATA: UNKNOWN_TOPIC_OR_PARTITION`."""
 
 
+class Reads(NamedTuple):
+    """What one client ID has read from one partition on one broker. An offset is -1 if there is none."""
+
+    client_id: str
+    partition: int
+    first_offset: int
+    """The lowest offset of a fetch that returned records."""
+    end_offset: int
+    """The client has received no record at or after this offset."""
+    age_s: float | None
+    """The time since the client last received new records."""
+    latest_offset: int
+    """The end offset that the client last asked for."""
+    skipped: Sequence[int] | None
+    """The start and end of the offsets that the client last passed over by fetching at `latest_offset`."""
+
+
+class TopicReads(NamedTuple):
+    """What applications have read from one topic."""
+
+    reads: list[Reads]
+    group_clients: dict[str, set[str]]
+    """The client IDs that have used each group. A fetch names no group, so this is the only link between the two."""
+    untracked: dict[int, int]
+    """For each partition, the end of the records that are older than the tracking on one of its brokers."""
+
+
 def start_tracking(controls: Sequence[Control]) -> Mark:
     """Make the brokers track clients if they do not yet, and return a mark of this moment for `connections`."""
     responses = _call_each(controls, "clients/track")
@@ -75,6 +102,28 @@ def connections(controls: Sequence[Control], *, after: Mark | None = None) -> li
 def _connection(positions: list[dict[str, Any]], **fields: Any) -> Connection:
     is_current = {(position["topic"], position["partition"]): position["is_current"] for position in positions}
     return Connection(positions=frozenset(is_current), current=frozenset(filter(is_current.get, is_current)), **fields)
+
+
+def topic_reads(controls: Sequence[Control], topic: str, groups: Sequence[str]) -> TopicReads | None:
+    """Return what has been read from a topic, with the client IDs of `groups`, or None if a broker does not respond."""
+    responses = _call_each(controls, "clients/reads", topic=topic, groups=list(groups))
+    if not _is_complete(responses, controls):
+        return None
+    return TopicReads(
+        [Reads(**reads) for response in responses for reads in response["reads"]],
+        {group: {name for response in responses for name in response["groups"][group]} for group in groups},
+        dict(sorted(pair for response in responses for pair in response["untracked"])),  # the highest end wins
+    )
+
+
+def connected_members(controls: Sequence[Control]) -> dict[str, list[str]] | None:
+    """Return the client ID of each connected member by group, or None if a broker does not respond."""
+    responses = _call_each(controls, "clients/owners")
+    members: dict[str, list[str]] = {}
+    for member in (member for response in responses for member in response["members"]):
+        if member["presence"] == "connected" and member["client_id"] is not None:
+            members.setdefault(member["group"], []).append(member["client_id"])
+    return members if _is_complete(responses, controls) else None
 
 
 def remove_departed(controls: Sequence[Control]) -> list[str]:

@@ -78,12 +78,15 @@ def _positions(broker: Broker, activity: ConnectionActivity) -> Iterator[dict[st
         yield {"topic": topic.name, "partition": index, "is_current": position.fetch == activity.fetches}
 
 
-def list_reads(node: Node, *, topic: str) -> dict[str, Any]:
-    """List what each client ID has read from a topic, and the groups of those client IDs that this broker knows."""
+def list_reads(node: Node, *, topic: str, groups: list[Any] | None = None) -> dict[str, Any]:
+    """List what each client ID has read from a topic, and the client IDs that have used each of `groups`."""
+    if not all(isinstance(group, str) for group in groups or ()):
+        raise BadRequest("groups must be a list of group IDs")
     tracker, broker = node.component(FaultInjector).log(RequestLog).tracker, cast("Broker", node.member)
     found, now_s = broker.image.topics.get(topic), broker.env.clock.monotonic()
     partitions = [] if found is None else [(found.id, index) for index in broker.replicas.partitions_of_id(found.id)]
     return {
+        "groups": {group: list(tracker.group_clients.get(group, ())) for group in groups or ()},
         "untracked": [[key[1], tracker.untracked[key]] for key in partitions if key in tracker.untracked],
         "reads": [
             {
@@ -91,7 +94,7 @@ def list_reads(node: Node, *, topic: str) -> dict[str, Any]:
                 "partition": key[1],
                 "first_offset": reads.first_offset,
                 "end_offset": reads.end_offset,
-                "age_s": None if reads.last_offset < 0 else now_s - reads.fetched_s,
+                "age_s": None if reads.fetched_s is None else now_s - reads.fetched_s,
                 "latest_offset": reads.latest_offset,
                 "skipped": reads.skipped,
             }

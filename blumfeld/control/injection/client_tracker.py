@@ -80,16 +80,14 @@ class Reads:
 
     first_offset: int = -1
     """The lowest offset of a fetch that returned records."""
-    last_offset: int = -1
-    """The highest offset of a fetch that returned records."""
     end_offset: int = -1
     """The high watermark of the last fetch that returned records. The client has received no record from there on."""
-    fetched_s: float = 0.0
-    """The monotonic time at which `last_offset` first returned records."""
+    fetched_s: float | None = None
+    """The monotonic time at which a connection last received records that were new to it."""
     latest_offset: int = -1
     """The end offset that the client last asked for with ListOffsets."""
     skipped: tuple[int, int] | None = None
-    """The range of offsets that a connection last passed over by starting at `latest_offset`."""
+    """The range of offsets that the client last passed over by starting at `latest_offset`."""
 
 
 class ClientTracker:
@@ -106,7 +104,7 @@ class ClientTracker:
         self.reads: dict[tuple[bytes, int], dict[str, Reads]] = {}
         """The reads by topic ID and partition index, and then by client ID."""
         self.group_clients: dict[str, dict[str, None]] = {}
-        """The client IDs that have joined or committed for each group."""
+        """The client IDs that have joined each group, or have committed or asked for its offsets."""
         self._owners: dict[Owned, list[Owner]] = {}
         """The connections of each owner, with the most recently used one last."""
 
@@ -133,6 +131,9 @@ class ClientTracker:
             return observe
         elif is_application and key is ApiKey.SHARE_FETCH:
             _on_share_fetch(request, activity)
+        elif is_application and key is ApiKey.OFFSET_FETCH:  # a consumer that uses assign() joins no group
+            for group in request.groups or [request]:
+                self._add_to_group(group.group_id, context.client_id)
         elif is_application and key is ApiKey.LIST_OFFSETS:
             return partial(self._on_list_offsets, context.client_id, request)
         return None
@@ -150,8 +151,7 @@ class ClientTracker:
 
     def _on_member_request(self, context: Context, request: Any, owner: Owner) -> Observer | None:
         group_id = request.group_id
-        clients = _put(self.group_clients, group_id, self.group_clients.get(group_id, {}), MAX_OWNED)
-        _put(clients, context.client_id, None, MAX_CLIENTS)
+        self._add_to_group(group_id, context.client_id)
 
         def own_member(message: Any) -> None:
             if member_id := getattr(message, "member_id", None):
@@ -159,6 +159,10 @@ class ClientTracker:
 
         own_member(request)
         return None if request.member_id else own_member  # a new member gets its ID in the response
+
+    def _add_to_group(self, group_id: str, client_id: str) -> None:
+        clients = _put(self.group_clients, group_id, self.group_clients.get(group_id, {}), MAX_OWNED)
+        _put(clients, client_id, None, MAX_CLIENTS)
 
     # Fetches.
 
@@ -177,14 +181,15 @@ class ClientTracker:
                 activity.positions.pop(partition, None)
                 continue
             reads = self._reads(partition, client_id)
-            if partition not in activity.positions and offset == reads.latest_offset > reads.end_offset:
+            if offset == reads.latest_offset > reads.end_offset:
                 reads.skipped = max(reads.end_offset, 0), offset
-            _put(activity.positions, partition, FetchPosition(activity.fetches), MAX_POSITIONS)
+            served_offset = activity.positions.get(partition, FetchPosition(0)).served_offset
             if result is not None and result.records is not None and len(result.records):
                 reads.first_offset = offset if reads.first_offset < 0 else min(offset, reads.first_offset)
                 reads.end_offset = result.high_watermark
-                if offset > reads.last_offset:
-                    reads.last_offset, reads.fetched_s = offset, self._broker.env.clock.monotonic()
+                if offset > served_offset:
+                    served_offset, reads.fetched_s = offset, self._broker.env.clock.monotonic()
+            _put(activity.positions, partition, FetchPosition(activity.fetches, served_offset), MAX_POSITIONS)
 
     def _fetch_offsets(self, request: Any) -> Iterator[tuple[tuple[bytes, int], int]]:
         """Yield the partitions of a fetch with their offsets, including those that only its session has."""
@@ -219,7 +224,7 @@ def _on_share_fetch(request: Any, activity: ConnectionActivity) -> None:
         activity.positions.clear()
     for topic in request.topics:
         for item in topic.partitions:
-            position = FetchPosition(activity.fetches, request.group_id or "")
+            position = FetchPosition(activity.fetches, share_group=request.group_id or "")
             _put(activity.positions, (topic.topic_id, item.partition_index), position, MAX_POSITIONS)
     for topic in request.forgotten_topics_data:
         for index in topic.partitions:

@@ -33,6 +33,8 @@ class FetchPosition(NamedTuple):
 
     fetch: int
     """The connection's count of fetches at that time."""
+    served_offset: int = -1
+    """The highest offset at which a fetch has returned records."""
     share_group: str | None = None
     """The group of a ShareFetch request, for which the broker keeps the position."""
 
