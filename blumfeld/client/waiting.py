@@ -55,6 +55,8 @@ class Progress:
         self._cluster = cluster
         self._topic = topic
         self._last_offsets: dict[int, int] = {}
+        self.committed: dict[int, int] = {}
+        """The group's offsets by partition at the last call of `consumed`."""
 
     def forget(self) -> None:
         """Make the next check read the topic again."""
@@ -67,6 +69,7 @@ class Progress:
         """
         offsets = await Groups(self._cluster).committed(group)
         committed = {partition: offset for (name, partition), offset in offsets.items() if name == self._topic}
+        self.committed = committed
         observed = f"the group has committed {committed or 'nothing'}"
         for partition, end in ends.items():
             if not await self.is_past_last_record(partition, committed.get(partition, 0), end):

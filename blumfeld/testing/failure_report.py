@@ -15,7 +15,9 @@ from blumfeld.control.client import ControlError
 from blumfeld.env.unpatched import real_time
 from blumfeld.launch.processes.broker_warnings import find_warnings
 from blumfeld.rpc.errors import UnsupportedByPeer
+from blumfeld.testing.consumer_reads import describe_late_starts
 from blumfeld.testing.helpers.matching.decoding import RecordFormatter
+from blumfeld.testing.kafka import connection_of
 from blumfeld.testing.transactions import format_transaction
 
 if TYPE_CHECKING:
@@ -46,7 +48,7 @@ def describe(kafka: Kafka, cluster: Cluster | None) -> str:
             topics = kafka.created_topics()
             if cluster:
                 topics += [name for name in names if name not in topics]
-            for part in (_transactions(client), _records(client, topics, _formatter(kafka)), _groups(client)):
+            for part in (_transactions(client), _records(client, topics, _formatter(kafka)), _groups(client, topics)):
                 for line in part:
                     lines.append(line)
                     if real_time.monotonic() > deadline:
@@ -106,18 +108,30 @@ def _transactions(kafka: Kafka) -> Iterator[str]:
         yield f"and {len(found) - MAX_TRANSACTIONS} more open transactions"
 
 
-def _groups(kafka: Kafka) -> Iterator[str]:
+def _groups(kafka: Kafka, topics: list[str]) -> Iterator[str]:
     found = sorted(kafka.groups(), key=lambda group: -group.members)
     for group in found[:MAX_GROUPS]:
         yield f"group {group.group_id}: {group.state}, {group.members} member(s), {_progress(kafka, group)}"
     if len(found) > MAX_GROUPS:
         yield f"and {len(found) - MAX_GROUPS} more groups"
+    connection = connection_of(kafka)
+    connection.scope.missed_commit = None
+    if connection.cluster is not None and connection.cluster.logs_requests:
+        for topic in topics[:MAX_TOPICS]:
+            yield from describe_late_starts(connection, topic, [group.group_id for group in found])
 
 
 def _progress(kafka: Kafka, group: Summary) -> str:
     """Describe a group's lag, which counts only the partitions that have a committed offset."""
     if not group.lags:
         return "no committed offsets"
+    missed = connection_of(kafka).scope.missed_commit
+    if missed is not None and missed.group == group.group_id and group.kind != SHARE:
+        committed = {index: offset for (name, index), offset in group.committed.items() if name == missed.topic}
+        if not committed:
+            return f"no committed offsets for {missed.topic}"
+        if committed != missed.committed:  # a consumer also commits when it closes
+            return f"committed {committed} for {missed.topic} only after the test had stopped waiting"
     topics = [] if group.kind == SHARE else sorted(group.topics.intersection(kafka.topics()))
     uncommitted = [
         f"{topic}-{partition}"

@@ -1,7 +1,8 @@
 """Assertions and waits about a group's assignment and committed offsets.
 
 The service under test may be slightly late, so an assertion waits for a missing commit. It fails immediately if the
-committed offset is too high.
+committed offset is too high. Its default wait is as long as the interval of automatic commits, so it is extended while
+such a commit is due.
 """
 
 from __future__ import annotations
@@ -10,14 +11,21 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from blumfeld.client import waiting
-from blumfeld.testing.helpers import arguments
+from blumfeld.testing import consumer_reads
+from blumfeld.testing.helpers import arguments, polling
 from blumfeld.testing.helpers.polling import timed_out
+from blumfeld.testing.scope import MissedCommit
 
 if TYPE_CHECKING:
     from blumfeld.testing.connection import Connection
     from blumfeld.testing.helpers.arguments import Seconds
 
 COMMIT_TIMEOUT_S: Final = 5.0
+MAX_COMMIT_TIMEOUT_S: Final = 15.0
+_AUTOMATIC_COMMITS_HINT: Final = (
+    "\nA consumer that commits automatically does so only every 5 s by default, and only while it runs: lower its "
+    "auto.commit.interval.ms, or pass a longer timeout"
+)
 
 
 class Client(Protocol):
@@ -28,8 +36,37 @@ class Client(Protocol):
     def committed(self, group: str) -> dict[tuple[str, int], int]: ...
 
 
-def _commit_timeout_s(timeout: Seconds | None) -> float:
-    return COMMIT_TIMEOUT_S if timeout is None else arguments.seconds("timeout", timeout)
+def _commit_timeout_s(timeout: Seconds | None) -> float | None:
+    return None if timeout is None else arguments.seconds("timeout", timeout)
+
+
+def _poll_for_commit(
+    connection: Connection,
+    group: str,
+    topic: str,
+    has_committed: Callable[[], bool],
+    timeout_s: float | None,
+    before_last: Callable[[], None],
+) -> bool:
+    """Poll `has_committed` for `timeout_s`, or by default for as long as an automatic commit is due."""
+    __tracebackhide__ = True
+    if timeout_s is not None:
+        return connection.poll(has_committed, timeout_s, before_last)
+    consumer_reads.start_tracking(connection)
+    started_s, remaining_s = polling.now_s(), COMMIT_TIMEOUT_S
+    while remaining_s > 0:
+        if connection.poll(has_committed, remaining_s, before_last):
+            return True
+        waited_s = polling.now_s() - started_s
+        due_s = consumer_reads.automatic_commit_due_s(connection, group, topic, waited_s)
+        remaining_s = min(due_s, MAX_COMMIT_TIMEOUT_S - waited_s)
+    return False
+
+
+def _give_up(connection: Connection, group: str, topic: str, committed: dict[int, int]) -> str:
+    """Record a missing commit for the failure report, and return the end of the failure message."""
+    connection.scope.missed_commit = MissedCommit(group, topic, committed)
+    return connection.similar_groups(group) or _AUTOMATIC_COMMITS_HINT
 
 
 def assert_committed(
@@ -62,16 +99,17 @@ def assert_committed(
             return position is not None and position >= end
         return connection.run(progress.is_past_last_record(partition, position, end))
 
-    has_reached = connection.poll(is_reached, timeout_s, before_last=progress.forget)
+    has_reached = _poll_for_commit(connection, group, topic, is_reached, timeout_s, progress.forget)
     found = offsets.get((topic, partition))
     if has_reached and found is not None and found <= end:
         return found
     expected = f"{end}{' (the end offset)' if offset is None else ''}"
     others = ", ".join(f"{name}-{index}: {position}" for (name, index), position in sorted(offsets.items()))
+    committed = {index: position for (name, index), position in offsets.items() if name == topic}
     raise timed_out(
         f"expected group {group} to commit offset {expected} of {topic}-{partition}, but found "
         f"{'no commit' if found is None else found}; its committed offsets: {others or 'none'}"
-        f"{connection.similar_groups(group)}"
+        f"{'' if has_reached else _give_up(connection, group, topic, committed)}"
     )
 
 
@@ -91,20 +129,23 @@ def assert_consumed(kafka: Client, connection: Connection, group: str, topic: st
         status = connection.run(progress.consumed(group, ends))
         return status.is_met
 
-    if not connection.poll(is_consumed, timeout_s, before_last=progress.forget):
-        observed = status.observed + connection.similar_groups(group)
+    if not _poll_for_commit(connection, group, topic, is_consumed, timeout_s, progress.forget):
+        observed = status.observed + _give_up(connection, group, topic, progress.committed)
         raise timed_out(f"expected group {group} to consume {topic} up to offsets {ends}, but {observed}")
     if not any(ends.values()):
         raise AssertionError(f"expected group {group} to consume {topic}, but the topic is empty")
     if all(name != topic for name, _ in kafka.committed(group)):
         raise AssertionError(f"expected group {group} to consume {topic}, but the topic has only aborted records")
+    consumer_reads.note_if_never_fetched(connection, group, topic, ends)
 
 
 def wait_for_assignment(connection: Connection, group: str, members: int, timeout: Seconds | None) -> None:
-    """Wait until a group is stable and enough members have partitions assigned."""
+    """Wait until a group is stable and enough members have partitions assigned, and briefly for their first fetch."""
     __tracebackhide__ = True
     description = f"group {group} has {members} assigned member(s)"
+    consumer_reads.start_tracking(connection)
     _wait(connection, lambda: waiting.assigned(connection.client, group, members), group, description, timeout)
+    consumer_reads.wait_for_first_fetch(connection, group)
 
 
 def wait_until_consumed(kafka: Client, connection: Connection, group: str, topic: str, timeout: Seconds | None) -> None:
@@ -113,7 +154,11 @@ def wait_until_consumed(kafka: Client, connection: Connection, group: str, topic
     ends = kafka.offsets(topic)
     description = f"group {group} has committed the end offsets {ends} of {topic}"
     progress = waiting.Progress(connection.client, topic)
-    _wait(connection, lambda: progress.consumed(group, ends), group, description, timeout, progress.forget)
+    try:
+        _wait(connection, lambda: progress.consumed(group, ends), group, description, timeout, progress.forget)
+    except TimeoutError:
+        connection.scope.missed_commit = MissedCommit(group, topic, progress.committed)
+        raise
 
 
 def _wait(

@@ -3,6 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import NamedTuple
+
+
+class MissedCommit(NamedTuple):
+    """The offsets that a group had committed for a topic, by partition, when a test stopped waiting for more."""
+
+    group: str
+    topic: str
+    committed: dict[int, int]
 
 
 class Scope:
@@ -10,7 +19,9 @@ class Scope:
 
     Attributes:
         checks: The functions that every wait and assertion calls. One raises an error if the test cannot pass any more.
+        missed_commit: The last commit that an assertion or wait gave up on, for the failure report.
     """
 
     def __init__(self) -> None:
         self.checks: list[Callable[[], None]] = []
+        self.missed_commit: MissedCommit | None = None

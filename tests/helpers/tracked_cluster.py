@@ -16,6 +16,7 @@ from blumfeld.control.routes import find_endpoint
 from blumfeld.protocol.frame import decode_response, encode_request
 from blumfeld.protocol.keys import ApiKey, request_class
 from blumfeld.testing import client_activity
+from blumfeld.testing.cluster_state import ClusterState
 from blumfeld.testing.helpers import polling
 from blumfeld.testing.simulation.cluster import PORT, SimulatedCluster
 from blumfeld.testing.simulation.universe import Universe
@@ -65,6 +66,11 @@ class World:
         self.pause(2)
         self.controls[0] = SimulatedControl(node)
         client_activity.start_tracking(self.controls)
+
+    def state(self):
+        """Return the state that the client of a `Cluster` would have."""
+        handles = [SimpleNamespace(is_running=True, is_paused=False, control=control) for control in self.controls]
+        return ClusterState(dict(enumerate(handles, 1)), 60, True, False, False, logs_requests=True)
 
     def connect(self, client_id="shop", broker=1):
         return RawClient(self, self.cluster.nodes[broker], client_id)

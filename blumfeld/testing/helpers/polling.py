@@ -13,6 +13,11 @@ T = TypeVar("T")
 POLL_S: Final = 0.02
 
 
+def now_s() -> float:
+    """Return the monotonic time by which `poll` measures its timeout."""
+    return real_time.monotonic()
+
+
 def poll(condition: Callable[[], T], timeout_s: float, before_last: Callable[[], None] = lambda: None) -> T:
     """Call `condition` until its result is true or the timeout expires, and return the last result.
 

@@ -1,0 +1,166 @@
+"""Use what consumers have fetched to decide how long to wait for a group, and to name records that it has skipped.
+
+A fetch names no group. It counts for a group if its client ID has also been used for that group. Services that keep a
+library's default client ID therefore look alike, and every rule here then prefers to say nothing.
+
+Only the brokers of a `Cluster` report fetches. Nothing here fails a test if they are external or do not respond.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.client.consumer.consumer import EARLIEST, Consumer
+from blumfeld.client.errors import ClientError
+from blumfeld.client.groups import Groups
+from blumfeld.testing import client_activity
+from blumfeld.testing.helpers import notices
+
+if TYPE_CHECKING:
+    from blumfeld.control.client import Control
+    from blumfeld.testing.client_activity import TopicReads
+    from blumfeld.testing.connection import Connection
+
+AUTOMATIC_COMMIT_S: Final = 6.0
+"""The default `auto.commit.interval.ms` of all clients, and a second for the commit to arrive."""
+BLIND_WAIT_S: Final = 7.0
+"""The whole wait for a commit if the time of the fetch is unknown."""
+FIRST_FETCH_S: Final = 1.0
+_START_AT_EARLIEST: Final = (
+    'set auto.offset.reset=earliest (auto_offset_reset="earliest" in kafka-python and aiokafka), or call '
+    "wait_for_assignment before producing"
+)
+
+
+def _controls(connection: Connection) -> list[Control]:
+    brokers = () if connection.cluster is None else connection.cluster.brokers.values()
+    return [broker.control for broker in brokers if broker.is_running]
+
+
+def start_tracking(connection: Connection) -> None:
+    """Make the brokers track fetches, unless they have logged requests from their start."""
+    if connection.cluster is not None and not connection.cluster.logs_requests:
+        client_activity.start_tracking(_controls(connection))
+
+
+def _first_offsets(connection: Connection, topic: str) -> dict[int, int]:
+    """Return the offset at which this test's records begin in each partition."""
+    return connection.run(Consumer(connection.client).offsets(topic, None, EARLIEST))
+
+
+def automatic_commit_due_s(connection: Connection, group: str, topic: str, waited_s: float) -> float:
+    """Return how much longer an automatic commit may take, after a wait of `waited_s`. It is at most 0 if none is due.
+
+    A commit is due if a consumer of the group has fetched records recently, and is still connected.
+    """
+    controls = _controls(connection)
+    found = client_activity.topic_reads(controls, topic, [group])
+    connections = client_activity.connections(controls)
+    if found is None or connections is None:
+        return BLIND_WAIT_S - waited_s
+    live = found.group_clients[group].intersection(each.client_id for each in connections if topic in each.reads)
+    ages_s = [reads.age_s for reads in found.reads if reads.client_id in live and reads.age_s is not None]
+    if found.untracked and any(topic in each.reads for each in connections):  # it may have fetched before the wait
+        ages_s.append(waited_s)
+    return AUTOMATIC_COMMIT_S - min(ages_s, default=AUTOMATIC_COMMIT_S)
+
+
+def wait_for_first_fetch(connection: Connection, group: str) -> None:
+    """Wait briefly until the members of a stable group fetch all their partitions, and so know their start offsets.
+
+    This never fails for a missing fetch, because a consumer in the calling thread cannot fetch meanwhile.
+    """
+    __tracebackhide__ = True
+    controls = _controls(connection)
+    members = client_activity.connected_members(controls) or {}
+    if group not in members:
+        return
+    client_ids = set(members[group])
+    lookalikes = [other for other in members if other != group and not client_ids.isdisjoint(members[other])]
+    expected: Counter[tuple[str, int]] = Counter()
+    with suppress(ClientError):
+        expected = connection.run(_expected_fetchers(connection, group, lookalikes))
+    seen: set[tuple[str, tuple[str, int]]] = set()
+
+    def has_fetched() -> bool:
+        connections = client_activity.connections(controls)
+        for each in connections or ():
+            if each.client_id in client_ids:
+                seen.update((each.id, partition) for partition in each.current.intersection(expected))
+        # After a rebalance, the waiting fetch of an earlier member still covers the partitions of a new one.
+        has_all_members = len({name for name, _ in seen}) >= min(len(members[group]), len(expected))
+        return connections is None or (has_all_members and Counter(partition for _, partition in seen) >= expected)
+
+    connection.poll(has_fetched, FIRST_FETCH_S)
+
+
+async def _expected_fetchers(connection: Connection, group: str, lookalikes: list[str]) -> Counter[tuple[str, int]]:
+    """Count the groups that read each of a group's partitions, among it and the groups with the same client IDs."""
+    groups = Groups(connection.client)
+    topics = (await groups.members(group)).topics
+    others = [(await groups.members(other)).topics for other in lookalikes]
+    return Counter(
+        {
+            (topic.name, partition.partition_index): 1 + sum(topic.name in read for read in others)
+            for topic in (await connection.client.metadata(topics)).topics
+            for partition in topic.partitions
+            if topic.name is not None
+        }
+    )
+
+
+def note_if_never_fetched(connection: Connection, group: str, topic: str, ends: Mapping[int, int]) -> None:
+    """Add a note if a group that has committed `ends` started there, and has fetched none of this test's records."""
+    cluster = connection.cluster
+    if cluster is None or not cluster.logs_requests or cluster.restarted or not cluster.is_serving:
+        return
+    found = client_activity.topic_reads(_controls(connection), topic, [group])
+    if found is None:
+        return
+    own = [reads for reads in found.reads if reads.client_id in found.group_clients[group]]
+    jumps = [reads for reads in own if reads.latest_offset >= ends.get(reads.partition, 0) > max(reads.end_offset, 0)]
+    if not jumps:
+        return
+    starts = _first_offsets(connection, topic)
+    fetched_ends = [*found.untracked.items(), *((reads.partition, reads.end_offset) for reads in own)]
+    may_have_fetched = any(end > starts.get(partition, 0) for partition, end in fetched_ends)
+    if not may_have_fetched and any(reads.latest_offset > starts[reads.partition] for reads in jumps):
+        notices.note(
+            f"assert_consumed passed, but group {group} only committed the end offset of {topic} and never fetched "
+            f"the records. Its consumer started after them: {_START_AT_EARLIEST}",
+            "committed without a fetch",
+        )
+
+
+def describe_late_starts(connection: Connection, topic: str, groups: Sequence[str]) -> Iterator[str]:
+    """Yield a line for each consumer that started at the end of a topic and so missed records of this test."""
+    found = client_activity.topic_reads(_controls(connection), topic, groups)
+    if found is None or not any(reads.skipped for reads in found.reads):
+        return
+    missed: dict[str, list[str]] = {}
+    for client_id, partition, start, end in _missed_ranges(found, _first_offsets(connection, topic)):
+        offsets = f"offset {start}" if end - start == 1 else f"offsets {start} to {end - 1}"
+        missed.setdefault(client_id, []).append(f"{offsets} of {topic}-{partition}")
+    for client_id, ranges in missed.items():
+        yield f"consumer {client_id} started at the end of {topic} and missed {', '.join(ranges)}: {_START_AT_EARLIEST}"
+
+
+def _missed_ranges(found: TopicReads, starts: Mapping[int, int]) -> Iterator[tuple[str, int, int, int]]:
+    """Yield (client ID, partition, start, end) for the skipped offsets that no other member has read."""
+    for reads in found.reads:
+        if reads.skipped is None:
+            continue
+        partition, end = reads.partition, reads.skipped[1]
+        start = max(reads.skipped[0], starts.get(partition, 0), found.untracked.get(partition, 0))
+        members = {name for names in found.group_clients.values() if reads.client_id in names for name in names}
+        # A consumer without a group may continue from an offset that any other consumer has stored elsewhere.
+        others = (
+            other
+            for other in found.reads
+            if other is not reads and other.partition == partition and (other.client_id in members or not members)
+        )
+        if start < end and not any(other.first_offset < end and start < other.end_offset for other in others):
+            yield reads.client_id, partition, start, end
