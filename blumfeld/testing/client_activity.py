@@ -36,6 +36,8 @@ class Connection(NamedTuple):
     """The partitions whose last fetch had a valid position. A closed connection and a deleted topic have none."""
     current: frozenset[tuple[str, int]]
     """Those of `positions` that the most recent fetch included. A client omits paused and revoked partitions."""
+    fetches: int
+    """The number of Fetch and ShareFetch requests so far."""
     reads: list[str]
     """The topics that the connection has tried to fetch."""
     writes: list[str]

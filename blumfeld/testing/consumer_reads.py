@@ -84,15 +84,16 @@ def wait_for_first_fetch(connection: Connection, group: str) -> None:
     with suppress(ClientError):
         expected = connection.run(_expected_fetchers(connection, group, lookalikes))
     seen: set[tuple[str, tuple[str, int]]] = set()
+    # A member's waiting fetch from before a rebalance still covers the partitions that another member has now.
+    earlier = client_activity.connections(controls) if len(members[group]) > 1 else None
+    outdated = {(each.id, each.fetches) for each in earlier or ()}
 
     def has_fetched() -> bool:
         connections = client_activity.connections(controls)
         for each in connections or ():
-            if each.client_id in client_ids:
+            if each.client_id in client_ids and (each.id, each.fetches) not in outdated:
                 seen.update((each.id, partition) for partition in each.current.intersection(expected))
-        # After a rebalance, the waiting fetch of an earlier member still covers the partitions of a new one.
-        has_all_members = len({name for name, _ in seen}) >= min(len(members[group]), len(expected))
-        return connections is None or (has_all_members and Counter(partition for _, partition in seen) >= expected)
+        return connections is None or Counter(partition for _, partition in seen) >= expected
 
     connection.poll(has_fetched, FIRST_FETCH_S)
 

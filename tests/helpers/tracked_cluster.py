@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import struct
 from contextlib import contextmanager, nullcontext
 from types import SimpleNamespace
 
@@ -23,6 +24,15 @@ from blumfeld.testing.simulation.universe import Universe
 from tests.helpers.simulated_broker import PROPERTIES, SimulatedBroker
 from tests.helpers.simulated_kafka import SimulatedKafka
 
+SUBSCRIPTION = struct.pack(">hih6si", 0, 1, 6, b"orders", -1)
+JOIN = {
+    "group_id": "shop",
+    "session_timeout_ms": 45_000,
+    "rebalance_timeout_ms": 300_000,
+    "protocol_type": "consumer",
+    "protocols": [{"name": "range", "metadata": SUBSCRIPTION}],
+}
+"""The fields of a JoinGroup request that subscribes to `orders`."""
 SETTLE_S = 0.05
 """Enough simulated time for a request to arrive, but less than a half-closed connection stays open."""
 

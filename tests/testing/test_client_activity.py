@@ -1,23 +1,14 @@
 """Tests what the brokers know about their clients, and what they remove after a client has departed."""
 
-import struct
-
 import pytest
 
 from blumfeld.control.client import Control
+from blumfeld.control.injection import client_tracker
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.testing import client_activity
-from tests.helpers.tracked_cluster import tracked_cluster
+from tests.helpers.tracked_cluster import JOIN, tracked_cluster
 
-SUBSCRIPTION = struct.pack(">hih6si", 0, 1, 6, b"orders", -1)
-JOIN = {
-    "group_id": "shop",
-    "session_timeout_ms": 45_000,
-    "rebalance_timeout_ms": 300_000,
-    "protocol_type": "consumer",
-    "protocols": [{"name": "range", "metadata": SUBSCRIPTION}],
-}
 HEARTBEAT = {"group_id": "shop", "member_id": "AAAAAAAAAAAAAAAAAAAAAQ", "member_epoch": 0}
 TOPOLOGY = {"subtopologies": [{"subtopology_id": "0", "source_topics": ["orders"]}]}
 NO_TASKS = {"active_tasks": [], "standby_tasks": [], "warmup_tasks": []}
@@ -179,3 +170,25 @@ def test_nothing_to_remove_costs_one_request(world):
     world.controls[0].calls.clear()
     client_activity.remove_departed(world.controls)
     assert world.controls[0].calls == ["clients/owners"]
+
+
+def test_a_member_that_no_longer_fits_into_the_table_is_kept(world, monkeypatch):
+    monkeypatch.setattr(client_tracker, "MAX_OWNED", 2)
+    key, fields, version = JOINS["consumer"]
+    for group in "abc":
+        client = world.connect()
+        client.send(key, fields | {"group_id": group}, version)
+        client.close()
+    assert client_activity.remove_departed(world.controls) == [
+        "group a still had a member with the client ID shop (its client may reconnect)"
+    ]
+
+
+def test_only_the_latest_clients_of_a_partition_and_a_group_are_remembered(world, monkeypatch):
+    monkeypatch.setattr(client_tracker, "MAX_CLIENTS", 2)
+    for client_id in "abc":
+        client = world.connect(client_id)
+        client.fetch(0)
+        client.send(ApiKey.OFFSET_FETCH, {"group_id": "shop", "topics": None})
+    found = client_activity.topic_reads(world.controls, "orders", ["shop"])
+    assert ([reads.client_id for reads in found.reads], found.group_clients) == (["b", "c"], {"shop": {"b", "c"}})

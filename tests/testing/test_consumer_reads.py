@@ -9,8 +9,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.testing import consumer_reads, failure_report
 from blumfeld.testing.helpers import notices, polling
 from blumfeld.testing.kafka import connection_of
-from tests.helpers.tracked_cluster import tracked_cluster
-from tests.testing.test_client_activity import JOIN
+from tests.helpers.tracked_cluster import JOIN, tracked_cluster
 
 ASSIGNMENT = b"\0\0\0\0\0\1\0\6orders\0\0\0\1\0\0\0\0\xff\xff\xff\xff"
 
@@ -158,6 +157,19 @@ def test_the_wait_for_an_assignment_includes_the_first_fetch(world, monkeypatch,
     events = {} if case == "no fetch" else {0.4: lambda: consumer.fetch(9 if case == "out of range" else 0)}
     waited_s, _ = timed(world, monkeypatch, lambda: world.kafka.wait_for_assignment("shop"), events)
     assert seconds <= waited_s < seconds + 0.3
+
+
+def test_a_fetch_from_before_a_rebalance_does_not_count_for_the_new_member(world, monkeypatch):
+    first, second = Consumer(world), world.connect()
+    first.fetch(0)
+    second.start(ApiKey.JOIN_GROUP, JOIN, 2)
+    joined = first.client.send(ApiKey.JOIN_GROUP, JOIN | {"member_id": first.member["member_id"]}, 2)
+    assignments = [{"member_id": member.member_id, "assignment": ASSIGNMENT} for member in joined.members]
+    sync = {"group_id": "shop", "member_id": joined.member_id, "generation_id": joined.generation_id}
+    first.client.send(ApiKey.SYNC_GROUP, sync | {"assignments": assignments}, 2)
+    events = {0.4: lambda: second.fetch(0)}
+    waited_s, _ = timed(world, monkeypatch, lambda: world.kafka.wait_for_assignment("shop", members=2), events)
+    assert 0.4 <= waited_s < 0.7
 
 
 def late_starts(world):

@@ -59,6 +59,7 @@ def _describe(broker: Broker, tracker: str, identity: ClientIdentity, activity: 
         "client_id": identity.introduction.client_id,
         "is_open": is_open,
         "positions": list(_positions(broker, activity)) if is_open else [],
+        "fetches": activity.fetches,
         "reads": list(activity.reads),
         "writes": list(activity.writes),
         "groups": list(activity.groups),
@@ -75,7 +76,8 @@ def _positions(broker: Broker, activity: ConnectionActivity) -> Iterator[dict[st
             found = broker.share_partitions.find(position.share_group, topic_id, index)
             if isinstance(found, ErrorCode) or found.deliveries is None:  # the start offset is not chosen yet
                 continue
-        yield {"topic": topic.name, "partition": index, "is_current": position.fetch == activity.fetches}
+        is_current = position.share_group is not None or position.fetch == activity.fetches
+        yield {"topic": topic.name, "partition": index, "is_current": is_current}
 
 
 def list_reads(node: Node, *, topic: str, groups: list[Any] | None = None) -> dict[str, Any]:

@@ -220,6 +220,7 @@ class ClientTracker:
 
 def _on_share_fetch(request: Any, activity: ConnectionActivity) -> None:
     """Record the partitions of a share session. Whether they have a position is checked when they are listed."""
+    activity.fetches += 1
     if request.share_session_epoch <= FIRST_EPOCH:
         activity.positions.clear()
     for topic in request.topics:
