@@ -66,6 +66,7 @@ ENDPOINTS: Final[Mapping[str, str]] = {
     "state/evicted": "endpoints.evictions:evicted",
     "state/hold": "endpoints.state:hold",
     "state/release": "endpoints.state:release",
+    "state/remove-records": "endpoints.records:remove_records",
     "snapshots": "endpoints.snapshots:list_snapshots",
     "snapshots/delete": "endpoints.snapshots:delete",
     "snapshots/write-logs": "endpoints.snapshots:write_logs",

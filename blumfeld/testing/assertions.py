@@ -19,7 +19,7 @@ from blumfeld.client.errors import RequestFailed
 from blumfeld.rpc.errors import UnsupportedByPeer
 from blumfeld.testing.helpers.matching.differences import Difference, distance, is_mismatch
 from blumfeld.testing.helpers.notices import AssertionWarning as AssertionWarning
-from blumfeld.testing.helpers.notices import warn
+from blumfeld.testing.helpers.notices import absence_observers, warn
 from blumfeld.testing.helpers.polling import blocked_loop_hint, timed_out
 from blumfeld.testing.watching import Consuming, Watch
 
@@ -153,6 +153,8 @@ class _Search:
             reasons += self._matcher.mistakes_in_matches(self._topic, self.found)
         else:
             reasons += self._matcher.mistakes_in_absence(self._records)
+            for observe in absence_observers:
+                observe(self._watch.connection)
         for reason in dict.fromkeys(reasons):
             warn(f"the assertion about {self._topic} passed, but {printable(reason)}")
 
@@ -173,7 +175,8 @@ class _Search:
             return False
 
         kafka.wait_until(lambda: not is_committing(), f"the committed transactions of {topic} have their markers")
-        return connection.run(blocked_records(connection.client, topic))
+        blocked, firsts = connection.run(blocked_records(connection.client, topic)), connection.first_offsets(topic)
+        return connection.view.without_late([each for each in blocked if each.offset >= firsts.get(each.partition, 0)])
 
     def failure(self, times: int | None) -> AssertionError:
         """Build the AssertionError for a missing topic or a wrong number of matching records.
@@ -187,6 +190,8 @@ class _Search:
             contents = f"the matching records are {self._listing(self.found)}"
         elif self._records:
             contents = f"the topic contains {self._listing(self._records)}"
+        elif self._watch.connection.view.hides:
+            contents = f"the topic has no {'committed ' if self._read_committed else ''}records of this test"
         else:
             contents = "the topic has no committed records" if self._read_committed else "the topic is empty"
         expected = "" if times is None else f" (expected {times})"

@@ -333,8 +333,9 @@ class Cluster:
     def _apply_seed(self, seed: Seed) -> None:
         """Create the schemas, topics and records of the `seed` argument, skipping existing subjects and topics."""
         with self._connect() as kafka:
-            if kafka.seed(seed):
+            if created := kafka.seed(seed):
                 self._loss.on_seeded()
+                self.isolation_steps.on_seeded(created)
 
     @real_files()
     def _connect(self) -> Kafka:
@@ -698,13 +699,19 @@ class Cluster:
             registry_credentials=registry.credentials_file if registry else "",
         )
 
-    def isolated(self) -> AbstractContextManager[None]:
+    def isolated(self, mode: str = "topics") -> AbstractContextManager[None]:
         """Return a context manager for one test, which cleans up as the `kafka` fixture does.
 
-        It deletes the topics and subjects that were created in the block. Consumers that keep running read those topics
-        from offset 0 in the next block, which first waits for them as `reset` does.
+        Args:
+            mode: The isolation mode. `topics` deletes the topics and subjects that were created in the block. Consumers
+                that keep running read those topics from offset 0 in the next block, which first waits for them as
+                `reset` does. `records` removes only the records, so running clients notice nothing. The records from
+                before the first such block stay until a block writes to their partition.
+
+        Raises:
+            ValueError: If the mode is unknown.
         """
-        return sharing.isolated_block(lambda: self.bootstrap_servers, self.isolation_steps.isolated())
+        return sharing.isolated_block(lambda: self.bootstrap_servers, self.isolation_steps.isolated(mode))
 
     def reset(self) -> None:
         """Delete all topics, groups, transactions, dynamic configs and quotas. Clients stay connected.

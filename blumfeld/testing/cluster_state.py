@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.testing.broker_handle import BrokerHandle, call_brokers
 from blumfeld.testing.scope import Scope
+from blumfeld.testing.view import View
 
 if TYPE_CHECKING:
     from blumfeld.control.client import Control
@@ -27,6 +28,7 @@ class ClusterState:
     logs_requests: bool
     registry: SchemaRegistry | None = None
     scope: Scope = field(default_factory=Scope)
+    view: View = field(default_factory=View)
     restarted: set[int] = field(default_factory=set)
     """The IDs of the brokers that have restarted during the current test."""
     log_starts: dict[int, int] = field(default_factory=dict)

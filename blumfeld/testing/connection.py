@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Mapping
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
+from blumfeld.client.consumer.consumer import LATEST, Consumer
+from blumfeld.client.consumer.cursor import Cursor
 from blumfeld.client.errors import ClientError, RequestFailed
 from blumfeld.client.groups import Groups
 from blumfeld.protocol.errors import ErrorCode
@@ -14,6 +16,7 @@ from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.polling import POLL_S, blocked_loop_hint, poll
 from blumfeld.testing.helpers.suggestions import unknown_group_hint, unknown_topic_message
 from blumfeld.testing.scope import Scope
+from blumfeld.testing.view import View
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -41,6 +44,7 @@ class Connection:
         cluster: The state of the `Cluster` that owns the brokers, or None if they are external.
         checks: The functions that every wait and assertion calls. One raises an error if the test cannot pass any more.
         read_topics: The topics that were consumed or searched by an assertion.
+        written_topics: The topics that were produced to.
     """
 
     def __init__(self, env: Env, client: ClusterClient, run: Runner, timeout_s: float) -> None:
@@ -51,7 +55,9 @@ class Connection:
         self.cluster: ClusterState | None = None
         self.scope = Scope()
         self.checks: list[Callable[[], None]] = []
+        self.view = View()
         self.read_topics: set[str] = set()
+        self.written_topics: set[str] = set()
 
     def check(self) -> None:
         """Raise an error if the test cannot pass any more."""
@@ -89,6 +95,31 @@ class Connection:
         if inspect.iscoroutine(found):
             found.close()
             raise TypeError(f"wait_until: expected a regular function, got the coroutine function {condition!r}")
+
+    def first_offsets(self, topic: str) -> Mapping[int, int]:
+        """Return where this test's records begin in each partition that has records of earlier tests."""
+        if not self.view.hides or not self.view.starts:
+            return {}
+        found = self.run(self.client.retry(lambda: self.client.metadata([topic])))
+        return self.view.first_offsets(topic, found.topics[0].topic_id)
+
+    async def offsets(self, topic: str, timestamp_ms: int) -> dict[int, int]:
+        """Look up a timestamp, EARLIEST or LATEST in each partition, and skip the records of earlier tests."""
+        consumer = Consumer(self.client)
+        found = await consumer.offsets(topic, None, timestamp_ms)
+        if timestamp_ms == LATEST or not self.view.hides:
+            return found
+        firsts = self.view.first_offsets(topic, (await self.client.topic(topic)).topic_id)
+        for partition, first in firsts.items():
+            if 0 <= found[partition] < first:
+                found[partition] = (
+                    first if timestamp_ms < 0 else await self._search(topic, partition, first, timestamp_ms)
+                )
+        return found
+
+    async def _search(self, topic: str, partition: int, first: int, timestamp_ms: int) -> int:
+        records, _ = await Cursor(self.client, topic, partition, first, read_committed=False).read()
+        return next((record.offset for record in records if record.timestamp >= timestamp_ms), -1)
 
     async def with_topic(self, topic: str, request: Coroutine[Any, Any, T]) -> T:
         """Wait briefly for a topic to exist, then await `request` and return its result.

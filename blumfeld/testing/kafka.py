@@ -11,7 +11,7 @@ from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consumer.consumer import LATEST, Consumed, Consumer
+from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed
 from blumfeld.client.errors import RequestFailed
 from blumfeld.client.groups import Groups
 from blumfeld.client.producing import Message as WireMessage
@@ -91,6 +91,7 @@ class Kafka:
         self._created: set[str] = set()
         self._produced_to: set[str] = set()
         self._controlled: Cluster | None = None
+        self._is_closed = False
         self._connect()
         self._connection = Connection(self._env, self._cluster, self._run, self._timeout_s)
         self._connection.checks.append(lambda: check_programs(self.bootstrap_servers))
@@ -114,6 +115,7 @@ class Kafka:
 
     def close(self) -> None:
         """Close the connections and stop the client's thread."""
+        self._is_closed = True
         self._thread.close()
 
     def with_timeout(self, *, timeout_s: Seconds) -> Kafka:
@@ -127,7 +129,7 @@ class Kafka:
         """
         client = Kafka(self.bootstrap_servers, timeout_s=timeout_s, security=self._security, registry=self._registry)
         attach(client, self._controlled, self._connection.cluster)
-        client._connection.scope = self._connection.scope
+        client._connection.scope, client._connection.view = self._connection.scope, self._connection.view
         return client
 
     @property
@@ -230,15 +232,17 @@ class Kafka:
         self,
         name: str | None = None,
         *,
-        partitions: int = 1,
+        partitions: int | None = None,
         replication_factor: int = -1,
         config: Configs | None = None,
     ) -> str:
         """Create a topic and wait until all of its partitions have a leader.
 
+        In the isolation mode `records`, an existing topic is accepted if it matches the arguments that are given.
+
         Args:
             name: The topic's name. The default is a unique name.
-            partitions: The number of partitions.
+            partitions: The number of partitions. The default is 1.
             replication_factor: The number of replicas per partition, or -1 for the cluster's default.
             config: Topic configs such as `{"retention.ms": 60000}`.
 
@@ -249,16 +253,26 @@ class Kafka:
             RequestFailed: If the topic already exists or an argument is invalid for the cluster.
         """
         name = arguments.text("topic", name or unique_name("topic"))
-        count = arguments.number("partitions", partitions)
+        count = None if partitions is None else arguments.number("partitions", partitions)
         replicas = arguments.number("replication_factor", replication_factor)
-        self._run(self._cluster.create_topic(name, count, replicas, arguments.configs(config)))
-        self._created.add(name)
+        configs = arguments.configs(config)
+        try:
+            self._run(self._cluster.create_topic(name, 1 if count is None else count, replicas, configs))
+        except RequestFailed as error:
+            if error.code != ErrorCode.TOPIC_ALREADY_EXISTS or not self._connection.view.hides:
+                raise
+            from blumfeld.testing.existing_topic import require_settings
+
+            self._run(require_settings(self._cluster, name, count, replicas, configs))
+        else:
+            self._created.add(name)
         return name
 
     def seed(self, given: SeedSource | Seed) -> list[str]:
         """Create the schemas, topics and records that a seed file or mapping describes.
 
-        Subjects and topics that already exist are skipped.
+        Subjects and topics that already exist are skipped. In the isolation mode `records`, an existing topic gets the
+        seed's records if this test sees none in it.
 
         Args:
             given: The path of a seed file, or a mapping with the same structure.
@@ -281,7 +295,9 @@ class Kafka:
 
             client = self._require_registry("a seed with schemas")._client
             register_schemas(client, seed.schemas)
-        created = self._run(apply_seed(self._cluster, seed, self._now_ms(), client))
+        kept = {topic.name for topic in seed.topics}.intersection(self.topics()) if self._connection.view.hides else ()
+        empty = [name for name in kept if self.offsets(name) == self.offsets(name, EARLIEST)]
+        created = self._run(apply_seed(self._cluster, seed, self._now_ms(), client, refill=empty))
         self._created.update(created)
         return created
 
@@ -427,7 +443,10 @@ class Kafka:
     def _to_wire(self, topic: str, messages: Sequence[Message | WireMessage]) -> list[WireMessage]:
         if self._registry is not None:
             messages = self._registry._encode_messages(topic, messages)
-        return [arguments.to_wire_message(message) for message in messages]
+        encoded = [arguments.to_wire_message(message) for message in messages]
+        self._connection.written_topics.add(topic)
+        self._connection.view.on_producing(message.timestamp for message in encoded)
+        return encoded
 
     async def _produce(
         self, topic: str, messages: Sequence[WireMessage], acks: int, now_ms: int
@@ -442,7 +461,9 @@ class Kafka:
         own_ms, real_ms = self._env.clock.time_ms(), int(wall_time() * 1000)
         is_accepted = type(own_ms) is int and own_ms <= real_ms + _MAX_AHEAD_MS  # a mock may return anything
         adjusted_ms = adjusted_time_ms(self._controlled) if self._controlled else None
-        return adjusted_ms or (own_ms if is_accepted else real_ms)
+        now_ms = adjusted_ms or (own_ms if is_accepted else real_ms)
+        self._connection.view.on_producing([now_ms])
+        return now_ms
 
     async def _track_creation(self, topic: str) -> None:
         """Add a topic to `created_topics` if this client is about to auto-create the topic by producing to it.
@@ -528,7 +549,8 @@ class Kafka:
         Args:
             topic: The topic's name.
             partition: The partition to read. The default is all partitions.
-            offset: The offset to start from in each partition. The default is the earliest offset.
+            offset: The offset to start from in each partition. The default is the earliest offset. In the isolation
+                mode `records`, the records of earlier tests are skipped.
             read_committed: Whether to omit the records of open and aborted transactions.
             count: Wait until the topic exists and has this many records, and return the first `count` of them.
             timeout: How long to wait for `count` records. The default is the client's `timeout_s`. If `timeout` is
@@ -594,7 +616,7 @@ class Kafka:
             RequestFailed: If the topic does not exist.
         """
         timestamp_ms = arguments.timestamp(timestamp)
-        return self._run(self._connection.with_topic(topic, Consumer(self._cluster).offsets(topic, None, timestamp_ms)))
+        return self._run(self._connection.with_topic(topic, self._connection.offsets(topic, timestamp_ms)))
 
     @overload
     def assert_produced(
@@ -854,9 +876,14 @@ def attach(kafka: Kafka, cluster: Cluster | None, state: ClusterState | None) ->
     """Make a client belong to a cluster, or to none if its brokers are external."""
     kafka._controlled, kafka._connection.cluster = cluster, state
     if state is not None:
-        kafka._connection.scope = state.scope
+        kafka._connection.scope, kafka._connection.view = state.scope, state.view
 
 
 def connection_of(kafka: Kafka) -> Connection:
     """Return a client's connection. It is no public attribute, because subclasses may use any name."""
     return kafka._connection
+
+
+def is_open(kafka: Kafka) -> bool:
+    """Return whether a client has not been closed."""
+    return not kafka._is_closed

@@ -19,6 +19,7 @@ import pytest
 from blumfeld.testing.helpers import notices
 from blumfeld.testing.pytest_support import audit, chaos, chaos_options, marks, mocks, options, run_notice, short_names
 from blumfeld.testing.pytest_support.isolation import KEEP_OPTION, SharedClusters
+from blumfeld.testing.pytest_support.other_broker import OtherBroker
 from blumfeld.testing.pytest_support.services import Services
 from blumfeld.testing.pytest_support.session_timeouts import SessionTimeouts
 from blumfeld.testing.pytest_support.shared_broker import BUILTIN as BUILTIN
@@ -70,7 +71,8 @@ INI_OPTIONS: dict[str, dict[str, Any]] = {
     "_isolation": {
         "help": (
             "How tests that share a cluster are isolated. `topics` (the default) deletes the topics that each test "
-            "created. `reset` restores the whole cluster before each test."
+            "created. `records` removes only the records, so that running services are not disturbed. `reset` restores "
+            "the whole cluster before each test."
         )
     },
     KEEP_OPTION: {
@@ -132,8 +134,9 @@ def pytest_configure(config: pytest.Config) -> None:
         patch.setattr(differences, "is_verbose", True)
         config.add_cleanup(patch.undo)
     config.pluginmanager.register(Services(config), "blumfeld-services")  # pytest calls later plugins first
-    isolation = config.stash[ISOLATION] = SharedClusters(config)
+    isolation = config.stash[ISOLATION] = SharedClusters(config, notes)
     config.pluginmanager.register(isolation, "blumfeld-isolation")
+    config.pluginmanager.register(OtherBroker(config, isolation, notes), "blumfeld-other-broker")
     config.pluginmanager.register(UnfiredFaults(config, isolation), "blumfeld-unfired-faults")
     summary = SummarySection(config, "blumfeld_warnings", "Kafka warnings")
     notices.summaries.append(summary.add)
@@ -146,7 +149,7 @@ def pytest_configure(config: pytest.Config) -> None:
             f"{mark}(brokers=3, config={{...}}, user='name:password', sasl='SCRAM-SHA-512', tls=True): Pass these "
             f"arguments to blumfeld.testing.Cluster to create the cluster of the `{mark}` and `{mark}_clients` "
             "fixtures. Tests with the same arguments share one cluster. isolation='reset' restores the cluster to "
-            "its initial state before the test.",
+            "its initial state before the test, and isolation='records' removes only the records of earlier tests.",
         )
 
 

@@ -8,6 +8,7 @@ therefore read again from the start.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 from blumfeld.client.consumer.cursor import Cursor
@@ -42,7 +43,14 @@ class Watch:
         self.connection = connection
         self.topic = topic
         self.read_committed = read_committed
-        self._cursor = Cursor(connection.client, topic, partition, offset, read_committed=read_committed)
+        self._cursor = Cursor(
+            connection.client,
+            topic,
+            partition,
+            offset,
+            read_committed=read_committed,
+            first_offsets=partial(connection.view.first_offsets, topic),
+        )
         self.records: list[Consumed] = []
         self.latest: list[Consumed] = []
         self.is_fresh = False
@@ -69,7 +77,8 @@ class Watch:
 
     def _read_next(self) -> tuple[list[Consumed], bool]:
         __tracebackhide__ = True
-        return self.connection.run(self.connection.with_topic(self.topic, self._cursor.read()))
+        records, is_fresh = self.connection.run(self.connection.with_topic(self.topic, self._cursor.read()))
+        return self.connection.view.without_late(records), is_fresh
 
     def check(self, condition: Callable[[], bool]) -> bool:
         """Read the new records and return whether `condition` holds. Only a fresh read can make the result true."""

@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
     from blumfeld.client.cluster import ClusterClient
 
 
@@ -27,6 +29,7 @@ class Cursor:
     Args:
         partition: The partition to read, or None for all.
         offset: The offset to start from in each partition, or None for the earliest.
+        first_offsets: Returns, for a topic ID, the offset in each partition below which records are skipped.
     """
 
     def __init__(
@@ -37,7 +40,9 @@ class Cursor:
         offset: int | None = None,
         *,
         read_committed: bool,
+        first_offsets: Callable[[bytes], Mapping[int, int]] = lambda topic_id: {},
     ) -> None:
+        self._first_offsets = first_offsets
         self._cluster = cluster
         self._consumer = Consumer(cluster, read_committed=read_committed)
         self._topic = topic
@@ -57,6 +62,9 @@ class Cursor:
         if is_complete := logs != previous:
             starts = logs.start_offsets
             self._positions = dict(starts) if self._offset is None else dict.fromkeys(starts, self._offset)
+            for partition, first in self._first_offsets(logs.topic_id).items():
+                if 0 <= self._positions.get(partition, -1) < first:
+                    self._positions[partition] = first
         records = [record async for record in self._consumer.records(self._topic, self._positions, stop_at=ends)]
         self._logs = logs
         return records, is_complete

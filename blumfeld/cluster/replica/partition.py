@@ -84,6 +84,7 @@ class Partition:
         "confirmed_epoch",
         "flush",
         "index",
+        "isolated_offset",
         "leader_epoch",
         "leader_id",
         "leader_state",
@@ -119,6 +120,8 @@ class Partition:
         self.partition_epoch = -1
         self.confirmed_epoch = -1
         """The last leader epoch in which a fetch confirmed that this follower's log matches the leader's."""
+        self.isolated_offset = 0
+        """The end of the records that were removed between tests. A consumer skips them, as after compaction."""
         self.leader_state = LeaderState(self, membership, max_lag_s, min_in_sync)
         self.notified = NotifiedState()
         self.watchers: tuple[PartitionWatcher, ...] = ()
@@ -409,6 +412,8 @@ class Partition:
         if self.role is _FOLLOWER and self.confirmed_epoch != self.leader_epoch:
             return error_result(ErrorCode.OFFSET_NOT_AVAILABLE)
         log = self.log
+        if 0 <= offset < self.isolated_offset <= log.high_watermark:
+            offset = self.isolated_offset
         if last_fetched_epoch >= 0:
             diverged = self._check_divergence(offset, last_fetched_epoch)
             if diverged is not None:

@@ -12,7 +12,7 @@ import asyncio
 import json
 import logging
 import os
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
@@ -433,6 +433,7 @@ async def apply_seed(
     registry: RegistryClient | None = None,
     *,
     undo_failure: bool = False,
+    refill: Container[str] = (),
 ) -> list[str]:
     """Create the seed's missing topics, produce their initial records, and return the names of the created topics.
 
@@ -441,12 +442,14 @@ async def apply_seed(
 
     `undo_failure` deletes a new topic whose records could not all be written, so that a corrected seed loads them. Use
     it only before the cluster is announced as ready, because other clients may write to the topic afterwards.
+
+    The topics in `refill` get their records although they exist.
     """
     from blumfeld.client.errors import ClientError, NodeConnectionError
     from blumfeld.client.producing import IdempotentProducer
 
     existing = {topic.name for topic in (await cluster.metadata()).topics}
-    missing = [topic for topic in seed.topics if topic.name not in existing]
+    missing = [topic for topic in seed.topics if topic.name not in existing or topic.name in refill]
     if registry is not None:
         from blumfeld.launch.seed.schemas import encode_records
 
@@ -455,8 +458,9 @@ async def apply_seed(
     unfinished = None
     try:
         for topic in missing:
-            await cluster.create_topic(topic.name, topic.partitions, topic.replication_factor, topic.config)
-            unfinished = topic.name
+            if topic.name not in existing:
+                await cluster.create_topic(topic.name, topic.partitions, topic.replication_factor, topic.config)
+                unfinished = topic.name
             records = topic.records
             if seed.refresh_timestamps and await _expires_soon(cluster, topic, now_ms or cluster.env.clock.time_ms()):
                 records = [replace(record, timestamp=None) for record in records]
@@ -472,7 +476,7 @@ async def apply_seed(
         if unfinished is not None and undo_failure:
             with suppress(ClientError, NodeConnectionError):  # report the error that stopped the seed
                 await cluster.delete_topic(unfinished)
-    return [topic.name for topic in missing]
+    return [topic.name for topic in missing if topic.name not in existing]
 
 
 async def _expires_soon(cluster: ClusterClient, topic: SeedTopic, now_ms: int) -> bool:

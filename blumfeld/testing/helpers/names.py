@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import secrets
 
+collectors: dict[object, set[str]] = {}
+"""The sets to which each new name is added, by their owner."""
+
 
 def unique_name(prefix: str = "t") -> str:
     """Return a unique name for a topic, group or transactional ID.
@@ -14,4 +17,7 @@ def unique_name(prefix: str = "t") -> str:
     Returns:
         The prefix, a hyphen and 12 random hexadecimal digits.
     """
-    return f"{prefix}-{secrets.token_hex(6)}"
+    name = f"{prefix}-{secrets.token_hex(6)}"
+    for names in list(collectors.values()):
+        names.add(name)
+    return name

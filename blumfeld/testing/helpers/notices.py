@@ -6,7 +6,7 @@ import inspect
 import logging
 import warnings
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 _SKIPPED_PACKAGES: Final = ("blumfeld", "contextlib")
 
@@ -14,6 +14,8 @@ summaries: list[Callable[[str], None]] = []
 """For each pytest run in this process, the function that adds a warning to its terminal summary."""
 note_takers: list[Callable[[str, str], None]] = []
 """For each pytest run in this process, the function that adds a note with its key to the terminal summary."""
+absence_observers: list[Callable[[Any], None]] = []
+"""The functions that receive the `Connection` of each negative assertion that passes."""
 
 
 class AssertionWarning(UserWarning):

@@ -4,4 +4,5 @@ from typing import Final
 
 TOPICS: Final = "topics"
 RESET: Final = "reset"
-MODES: Final = (TOPICS, RESET)
+RECORDS: Final = "records"
+MODES: Final = (TOPICS, RESET, RECORDS)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 
 from blumfeld.client.errors import RequestFailed
+from blumfeld.protocol.errors import ErrorCode
 from blumfeld.registry import SCHEMAS_TOPIC
+from blumfeld.testing.helpers import notices
 from blumfeld.testing.isolation import registry_cleanup
 from blumfeld.testing.kafka import Kafka, connection_of
 
@@ -44,6 +45,13 @@ class Baseline:
             registry_cleanup.restore(kafka, self._schemas)
         created = self._list_topics(kafka) - self.topics
         for name in created:
-            with suppress(RequestFailed):
+            try:
                 kafka.delete_topic(name)
+            except RequestFailed as error:
+                if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                    notices.note(
+                        f"the cleanup could not delete the topic {name} ({error.code.name}), so later tests can see "
+                        "its records. Set kafka_isolation = records, which deletes no named topic.",
+                        "cleanup failed",
+                    )
         return created

@@ -5,20 +5,24 @@ The rule: a test sees no record of an earlier test, and a running service receiv
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
-from contextlib import AbstractContextManager, suppress
+from collections.abc import Callable, Collection, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from blumfeld.control.client import ControlError
-from blumfeld.testing.isolation import RESET, TOPICS
+from blumfeld.testing import client_activity
+from blumfeld.testing.isolation import RECORDS, RESET, TOPICS
 from blumfeld.testing.isolation.evictions import Evictions
+from blumfeld.testing.isolation.records_mode import RecordsMode
 from blumfeld.testing.isolation.reset_mode import ResetMode
 from blumfeld.testing.isolation.topic_cleanup import TopicCleanup
 from blumfeld.testing.isolation.topics_mode import TopicsMode
+from blumfeld.testing.kafka import connection_of, is_open
 
 if TYPE_CHECKING:
     from blumfeld.testing.broker_handle import BrokerHandle
     from blumfeld.testing.cluster_state import ClusterState
+    from blumfeld.testing.connection import Connection
     from blumfeld.testing.isolation.mode import Mode
     from blumfeld.testing.isolation.shared_cluster import SharedCluster
     from blumfeld.testing.restarts import RecordLoss
@@ -40,9 +44,11 @@ class Isolation:
         self.keeps_schema_ids = False
         self._evictions = Evictions(state)
         self._cleanup = TopicCleanup(cluster, state, loss, self._evictions)
+        self._records = RecordsMode(state.view, self._connect, state.controls, self._restore_service)
         self.modes: dict[str, Mode] = {
-            TOPICS: TopicsMode(self._cleanup, self._evictions),
+            TOPICS: TopicsMode(self._cleanup, self._evictions, state.view),
             RESET: ResetMode(self._cleanup, self._evictions, cluster, state, loss, recreate),
+            RECORDS: self._records,
         }
         self._is_shared = False
 
@@ -56,10 +62,14 @@ class Isolation:
     def begin_lasting(self, owner: object) -> None:
         """Let what is created from now until `end_lasting` outlive the tests. Such periods can be nested."""
         self._cleanup.begin_lasting(owner)
+        if self._records.is_shared and self.state.is_serving:
+            self._records.begin_lasting(owner)
 
     def end_lasting(self, owner: object) -> None:
         """End the period of `begin_lasting`. Without that call, it is the time since `share`."""
         self._cleanup.end_lasting(owner)
+        if self._records.is_shared:
+            self._records.end_lasting(owner)
 
     def release(self, owner: object) -> None:
         """Stop warning about the loss of the topics that were kept for an owner."""
@@ -74,10 +84,21 @@ class Isolation:
         if self._is_shared:
             with suppress(ControlError):  # its control port is disabled
                 broker.control.send("state/created")
+        if self._records.is_shared:
+            client_activity.start_tracking([broker.control])
+            self._records.send_starts(broker.control)
+
+    def on_seeded(self, topics: Collection[str]) -> None:
+        """Keep the records that a restarted cluster has loaded from its seed."""
+        if self._records.is_shared:
+            self._records.keep_records(topics)
 
     def on_restored(self) -> None:
         """Adapt to a test's own reset or restore of the cluster."""
         self._evictions.wait_for_consumers(after_reset=True)
+        self.state.view.old_topics.clear()
+        if self._records.is_shared:
+            self._records.on_restored()
 
     def clear_logs(self) -> None:
         """Leave the requests and broker warnings of earlier tests out of the next failure report."""
@@ -85,6 +106,24 @@ class Isolation:
             self.cluster.clear_requests()
         self.state.begin_test()
 
-    def isolated(self) -> AbstractContextManager[None]:
-        """Run all steps around one test, or around a part of one."""
-        return self._cleanup.isolated()
+    def _restore_service(self) -> None:
+        if not self.state.is_serving:
+            self.start_brokers()
+
+    @contextmanager
+    def _connect(self) -> Iterator[Connection]:
+        """Yield a connection to the running brokers. It is a new one only if a test has closed `Cluster.kafka`."""
+        if not self.state.is_serving:
+            raise ConnectionError("a broker is stopped or paused")
+        if is_open(self.cluster.kafka):
+            yield connection_of(self.cluster.kafka)
+        else:
+            with self.cluster.kafka.with_timeout(timeout_s=self.state.timeout_s) as kafka:
+                yield connection_of(kafka)
+
+    def isolated(self, mode: str) -> AbstractContextManager[None]:
+        """Return a context manager that runs all steps around one test, or around a part of one."""
+        if mode not in (TOPICS, RECORDS):
+            hint = ": call reset() before each test instead" if mode == RESET else ""
+            raise ValueError(f"mode: expected {TOPICS!r} or {RECORDS!r}, got {mode!r}{hint}")
+        return self._cleanup.isolated() if mode == TOPICS else self._records.isolated()

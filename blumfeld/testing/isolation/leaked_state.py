@@ -43,19 +43,21 @@ def end_offsets(connection: Connection | None) -> EndOffsets:
     return found
 
 
-def find_leftovers(connection: Connection | None, initial: EndOffsets) -> list[str]:
+def find_leftovers(connection: Connection | None, initial: EndOffsets) -> tuple[list[str], EndOffsets]:
     """Describe the state that earlier tests left in a cluster, with one line for each finding.
 
-    `initial` holds the end offsets that the cluster's topics had before the first test.
+    `initial` holds the end offsets that the cluster's topics had before the first test. The current end offsets are
+    returned too.
     """
     lines: list[str] = []
+    topics: dict[str, dict[int, int]] = {}
 
     async def collect(client: ClusterClient) -> None:
         groups = Groups(client)
         active = await _active_groups(groups)
         lines.extend(f"group {group.group_id} still had members ({group.group_state})" for group in active)
         lines.extend(format_transaction(found) for found in await Transactions(client).list_all() if found.is_open)
-        topics = await _end_offsets(client)
+        topics.update(await _end_offsets(client))
         for topic, ends in topics.items():
             if topic not in initial:
                 lines.append(f"topic {topic} already existed, with end offsets {ends}")
@@ -67,7 +69,9 @@ def find_leftovers(connection: Connection | None, initial: EndOffsets) -> list[s
                     lines.append(f"group {group} had committed offsets of {names}")
 
     _run(connection, collect)
-    return lines if len(lines) <= MAX_LINES else [*lines[:MAX_LINES], f"and {len(lines) - MAX_LINES} more"]
+    if len(lines) > MAX_LINES:
+        lines[MAX_LINES:] = [f"and {len(lines) - MAX_LINES} more"]
+    return lines, topics
 
 
 def consumed_topics(connection: Connection | None) -> set[str]:

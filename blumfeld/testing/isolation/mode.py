@@ -29,8 +29,6 @@ class Circumstances:
     """Whether the cluster has existed since before this test."""
     is_own: bool = True
     """Whether the test's `kafka` client uses this cluster, and not that of a mark."""
-    is_open_to_all: bool = False
-    """Whether every test can use the cluster, because the service under test has its address."""
     owned_ms: Periods | None = None
     """The periods that the test has owned so far, or None if it has not begun."""
     unclaimed_ms: Periods = ()
@@ -62,7 +60,7 @@ class Mode(ABC):
 
     @abstractmethod
     def end_test(self, *, is_open_to_all: bool) -> None:
-        """End the test. What `clean_up` has not removed outlives it."""
+        """End the test. With `is_open_to_all`, the next test may use the cluster without any step."""
 
     @abstractmethod
     def explain_failure(self) -> list[tuple[str, str]]:

@@ -36,7 +36,7 @@ class ResetMode(TopicsMode):
         loss: RecordLoss,
         recreate: Callable[[], None],
     ) -> None:
-        super().__init__(cleanup, evictions)
+        super().__init__(cleanup, evictions, state.view)
         self._cluster = cluster
         self._state = state
         self._loss = loss
@@ -47,6 +47,7 @@ class ResetMode(TopicsMode):
             self._cluster.snapshot(SNAPSHOT)
 
     def prepare(self, test: Circumstances) -> None:
+        self._view.hides = False
         if test.follows_test:
             self._reset()
         if test.owned_ms is not None:
@@ -84,7 +85,7 @@ class ResetMode(TopicsMode):
         self._evictions.wait_for_consumers(after_reset=True)
 
     def end_test(self, *, is_open_to_all: bool) -> None:
-        self._cleanup.end_test()
+        super().end_test(is_open_to_all=False)  # the reset removes the consumers
 
     def explain_failure(self) -> list[tuple[str, str]]:
         return []

@@ -45,7 +45,7 @@ class TopicCleanup:
         """The topics that the current test created before `use`."""
         self._lasting_topics: dict[object, set[str]] = {}
         """The topics that `end_lasting` has kept, by their owner."""
-        self._states_before: dict[object, Baseline | None] = {}
+        self._states_before: dict[object, tuple[Baseline | None, leaked_state.EndOffsets]] = {}
 
     def share(self) -> None:
         """Record the cluster's initial topics."""
@@ -92,16 +92,16 @@ class TopicCleanup:
 
     def begin_lasting(self, owner: object) -> None:
         """Let what is created from now until `end_lasting` outlive the tests. Such periods can be nested."""
-        self._states_before[owner] = self._read_state()
+        state = self._read_state()
+        self._states_before[owner] = state, leaked_state.end_offsets(self._serving()) if state and state.topics else {}
 
     def end_lasting(self, owner: object) -> None:
         """End the period of `begin_lasting`. Without that call, it is the time since `share`."""
-        before = self._states_before.pop(owner, None)
+        before, ends_before = self._states_before.pop(owner, (None, {}))
         if after := self._read_state():
             self._lasting_topics[owner] = after.topics.difference(before.topics if before else self._initial_offsets)
-            if topics := self._lasting_topics[owner]:
-                ends = leaked_state.end_offsets(self._serving())
-                self._lasting_offsets.update((topic, ends[topic]) for topic in topics & ends.keys())
+            ends = leaked_state.end_offsets(self._serving()) if after.topics else {}
+            self._lasting_offsets.update(item for item in ends.items() if item[1] != ends_before.get(item[0]))
             if self._baseline:
                 self._baseline.extend(before or self._baseline, after)
 
@@ -147,14 +147,11 @@ class TopicCleanup:
         self._baseline = self._kafka = None
         self._fixture_topics = set()
 
-    def find_leftovers(self) -> list[str]:
-        """Describe the state that earlier tests left in the cluster, with one line for each finding."""
-        return leaked_state.find_leftovers(self._serving(), self._initial_offsets)
-
-    def find_written_topics(self) -> set[str]:
-        """Return the topics of the initial state and of `end_lasting` to which a test has since written."""
-        ends = leaked_state.end_offsets(self._serving()) if self._lasting_offsets else {}
-        return {topic for topic, first in self._lasting_offsets.items() if ends.get(topic, first) != first}
+    def find_leftovers(self) -> tuple[list[str], set[str]]:
+        """Describe the state that earlier tests have left, and name the topics that hold their records."""
+        lines, ends = leaked_state.find_leftovers(self._serving(), self._initial_offsets)
+        lasting = self._lasting_offsets
+        return lines, {topic for topic, found in ends.items() if any(found.values()) and found != lasting.get(topic)}
 
     @property
     def read_topics(self) -> set[str]:

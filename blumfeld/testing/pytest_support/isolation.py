@@ -5,7 +5,7 @@ except during the setup of a fixture with a wider scope. That is cleaned up if t
 
 Invariants:
 - A test causes no request until it requests one of the plugin's fixtures. It can do so at any time, so the periods that
-  it owns are noted until then.
+  it owns are noted until then. The exception is the mode `records` with a broker that has started before the imports.
 - Only a `Cluster` that this process started is reset. An external cluster is never registered here.
 """
 
@@ -13,25 +13,28 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Generator, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 import pytest
 
 from blumfeld.env.unpatched import real_files, wall_time
-from blumfeld.testing.isolation import MODES, TOPICS
+from blumfeld.testing.isolation import MODES, RECORDS, TOPICS
 from blumfeld.testing.isolation.mode import Circumstances, IsolationFailed, Mode
 from blumfeld.testing.pytest_support import marks, mocks, options, short_names
-from blumfeld.testing.pytest_support.shared_broker import SHARED_BROKER
+from blumfeld.testing.pytest_support.shared_broker import BUILTIN, SHARED_BROKER
+from blumfeld.testing.pytest_support.unisolated_tests import note_unisolated_tests
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster import Cluster
+    from blumfeld.testing.cluster_state import ClusterState
     from blumfeld.testing.isolation.cluster_isolation import Isolation
+    from blumfeld.testing.isolation.records_mode import RecordsMode
     from blumfeld.testing.kafka import Kafka
+    from blumfeld.testing.pytest_support.summary import SummarySection
 
 KEEP_OPTION: Final = "_keep_fixture_topics"
-_MODE_NAMES: Final = " or ".join(MODES)
 _SHARING_FIXTURES: Final = frozenset(
     prefix + suffix
     for prefix in (short_names.SHORT, short_names.LONG)
@@ -66,9 +69,11 @@ class _Test:
 class SharedClusters:
     """The pytest plugin that isolates the tests that share a cluster."""
 
-    def __init__(self, config: pytest.Config) -> None:
+    def __init__(self, config: pytest.Config, notes: SummarySection) -> None:
+        self._config = config
+        self._notes = notes
         if (level := marks.default_isolation(config)) not in MODES:
-            raise pytest.UsageError(f"kafka_isolation: expected {_MODE_NAMES}, got {level!r}")
+            raise pytest.UsageError(f"kafka_isolation: expected topics, reset or records, got {level!r}")
         try:
             self._keeps_fixture_topics = any(options.ini_values(config, KEEP_OPTION))
         except (TypeError, ValueError, pytest.UsageError) as error:
@@ -81,8 +86,15 @@ class SharedClusters:
         self._test = _Test()
         self._early: Isolation | None = None
         """The broker that `blumfeld_env` has started. Any test can use it, through the service."""
-        self._unclaimed_periods_ms: list[tuple[int, int]] = []
-        """The periods of the latest tests that requested none of the fixtures, if there is such a broker."""
+        self._unclaimed: list[tuple[str, list[tuple[int, int]]]] = []
+        """The latest tests that requested none of the fixtures with their periods, if there is such a broker."""
+        self._external: RecordsMode | None = None
+        """The mode `records` for an external cluster, once a test has used it."""
+
+    @property
+    def states(self) -> list[ClusterState]:
+        """The states of the shared clusters."""
+        return [shared.state for shared in self._clusters.values()]
 
     def pytest_collection_finish(self, session: pytest.Session) -> None:
         """Share the broker of `blumfeld_env`. What the service has created at import is part of its initial state."""
@@ -109,9 +121,26 @@ class SharedClusters:
         """Return the steps of the current test's mode. A test with an invalid mode has already failed."""
         return shared.modes.get(str(self._test.mode), shared.modes[TOPICS])
 
+    def _modes_of(self, item: pytest.Item) -> list[Mode]:
+        """Return the current test's steps for each cluster that it can use."""
+        external = [self._external] if self._external and self._test.mode == RECORDS else []
+        return [*map(self._mode, self._clusters_of(item)), *external]
+
+    def _prepare_external(self, servers: str) -> RecordsMode:
+        """Return the mode `records` for an external cluster, whose view begins at the first call."""
+        if self._external is None:
+            from blumfeld.testing.isolation.records_mode import RecordsMode
+            from blumfeld.testing.kafka import Kafka, connection_of
+
+            kafka = Kafka(servers)
+            self._config.add_cleanup(kafka.close)
+            self._external = RecordsMode(connection_of(kafka).view, lambda: nullcontext(connection_of(kafka)))
+        return self._external
+
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         """Prepare the clusters before pytest's own hook sets up the test's fixtures."""
-        if not _SHARING_FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
+        is_covered = self._early is not None and marks.isolation(item) == RECORDS
+        if is_covered or not _SHARING_FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
             self.prepare(item)
 
     @real_files()
@@ -126,24 +155,32 @@ class SharedClusters:
         test.is_prepared, test.mode = True, marks.isolation(item)
         mocks.import_kit()
         if test.mode not in MODES:
-            pytest.fail(f"isolation: expected {' or '.join(map(repr, MODES))}, got {test.mode!r}", pytrace=False)
-        unclaimed_ms, self._unclaimed_periods_ms = self._unclaimed_periods_ms, []
+            pytest.fail(f"isolation: expected 'topics', 'reset' or 'records', got {test.mode!r}", pytrace=False)
+        unclaimed_ms = self._take_unclaimed_periods()
         test.set_owner(is_test=test.owned_since_ms is not None)  # ends the current period
+        owned_ms = test.owned_periods_ms if test.has_begun else None
         own = self._clusters.get(marks.cluster_key(marks.cluster_arguments(item)))
         for shared in self._clusters_of(item):
             circumstances = Circumstances(
                 follows_test=shared in self._used,
                 is_own=shared is own,
-                is_open_to_all=shared is self._early,
-                owned_ms=test.owned_periods_ms if test.has_begun else None,
+                owned_ms=owned_ms,
                 unclaimed_ms=unclaimed_ms if shared is self._early else (),
             )
-            try:
+            with _failing_test():
                 self._mode(shared).prepare(circumstances)
-            except IsolationFailed as error:
-                raise pytest.fail.Exception(str(error), pytrace=False) from None
+        if test.mode == RECORDS and self._config.option.blumfeld != BUILTIN:
+            circumstances = Circumstances(follows_test=self._external is not None, owned_ms=owned_ms)
+            with _failing_test():
+                self._prepare_external(self._config.option.blumfeld).prepare(circumstances)
         for shared in self._used.intersection(self._clusters.values()):
             shared.clear_logs()
+
+    def _take_unclaimed_periods(self) -> list[tuple[int, int]]:
+        tests, self._unclaimed = self._unclaimed, []
+        if self._early:
+            note_unisolated_tests(cast("Cluster", self._early.cluster), tests, self._notes)
+        return [period for _, periods in tests for period in periods]
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_fixture_setup(self, fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any, None]:
@@ -167,8 +204,8 @@ class SharedClusters:
             self._test.has_begun = True
             self._test.set_owner(is_test=True)
             item.addfinalizer(partial(self._clean_up, item))  # the first finalizer runs last
-        for shared in self._clusters_of(item) if self._test.is_prepared else ():
-            self._mode(shared).begin_test()
+        for mode in self._modes_of(item) if self._test.is_prepared else ():
+            mode.begin_test()
 
     @contextmanager
     def _wider_fixture(self, request: pytest.FixtureRequest) -> Iterator[None]:
@@ -177,7 +214,12 @@ class SharedClusters:
         test.set_owner(is_test=False)
         for shared in earlier if test.is_prepared else ():
             shared.begin_lasting(request)
+        external = self._external if test.is_prepared else None
+        if external:
+            external.begin_lasting(request)
         yield
+        if external:
+            external.end_lasting(request)
         for shared in self._clusters.values():
             if test.is_prepared or shared not in earlier:
                 shared.end_lasting(request)
@@ -199,9 +241,19 @@ class SharedClusters:
     def using(self, kafka: Kafka, cluster: Cluster | None) -> Iterator[None]:
         """Clean up through the client of the `kafka` fixture. The block lasts as long as that fixture."""
         from blumfeld.testing.isolation.baseline import Baseline
+        from blumfeld.testing.kafka import connection_of
 
         _attach(kafka, cluster)
+        # A project can override the client's address with that of another cluster.
+        if self._test.mode == RECORDS and (cluster is None or kafka.bootstrap_servers != cluster.bootstrap_servers):
+            external = self._prepare_external(kafka.bootstrap_servers)
+            connection_of(kafka).view = external.view
+            with _failing_test():
+                external.use(kafka, keeps_existing=False)
+            yield
+            return
         if cluster is None:
+            connection_of(kafka).view.hides = False
             self._test.external = partial(Baseline(kafka).restore, kafka)
             yield
             return
@@ -229,22 +281,31 @@ class SharedClusters:
             return
         # If an earlier fixture failed, `kafka` was requested but not set up.
         is_requested = bool(_CLEANING_FIXTURES & short_names.requested(item, autouse=True))
-        for shared in self._clusters_of(item):
-            if test.kafka or (not self._keeps_fixture_topics if is_requested else shared is self._early):
-                self._mode(shared).clean_up()
+        early = self._mode(self._early) if self._early else None
+        for mode in self._modes_of(item):
+            if (
+                test.kafka
+                or test.mode == RECORDS
+                or (not self._keeps_fixture_topics if is_requested else mode is early)
+            ):
+                mode.clean_up()
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
+    def pytest_runtest_teardown(self, item: pytest.Item, nextitem: pytest.Item | None) -> Generator[None, Any, None]:
         """End the test."""
         yield
         self._used = set(self._clusters.values())
-        modes = {shared: self._mode(shared) for shared in self._used}
+        modes = {self._mode(shared): shared is self._early for shared in self._used}
+        if self._external:
+            modes[self._external] = False
         test, self._test = self._test, _Test()
         if self._early and not test.is_prepared:
             test.set_owner(is_test=False)
-            self._unclaimed_periods_ms += test.owned_periods_ms
-        for shared, mode in modes.items() if test.is_prepared else ():
-            mode.end_test(is_open_to_all=shared is self._early)
+            self._unclaimed.append((item.nodeid, test.owned_periods_ms))
+        if nextitem is None:
+            self._take_unclaimed_periods()
+        for mode, is_open_to_all in modes.items() if test.is_prepared else ():
+            mode.end_test(is_open_to_all=is_open_to_all)
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, None]:
@@ -252,8 +313,16 @@ class SharedClusters:
         outcome = yield
         if outcome.excinfo is not None or not outcome.get_result().failed or not self._test.is_prepared:
             return
-        for shared in self._clusters_of(item):
-            outcome.get_result().sections += self._mode(shared).explain_failure()
+        for mode in self._modes_of(item):
+            outcome.get_result().sections += mode.explain_failure()
+
+
+@contextmanager
+def _failing_test() -> Iterator[None]:
+    try:
+        yield
+    except IsolationFailed as error:
+        raise pytest.fail.Exception(str(error), pytrace=False) from None
 
 
 def _attach(kafka: Kafka, cluster: Cluster | None) -> None:
@@ -264,5 +333,6 @@ def _attach(kafka: Kafka, cluster: Cluster | None) -> None:
     attach(kafka, cluster, state)
     kafka.registry = state.own_registry if state else None
     connection_of(kafka).read_topics.clear()
+    connection_of(kafka).written_topics.clear()
     if state and kafka.registry:
         state.refresh_registry()

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from blumfeld.testing.isolation import RESET
+from blumfeld.testing.isolation import RECORDS, RESET
 from blumfeld.testing.pytest_support import marks, options
 from blumfeld.testing.pytest_support.shared_broker import BUILTIN, SHARED_BROKER
 
@@ -25,7 +25,12 @@ _SERVERS_VARIABLE: Final = "KAFKA_BOOTSTRAP_SERVERS"
 def configure(config: pytest.Config, notes: SummarySection) -> None:
     """Enable the note that applies to this run, if there is one."""
     servers = os.environ.get(_SERVERS_VARIABLE)
-    if config.option.blumfeld != BUILTIN:
+    if config.option.blumfeld != BUILTIN and marks.default_isolation(config) == RECORDS:
+        text = (
+            "No records are deleted, because --kafka names an external cluster. The `kafka` fixture hides those of "
+            "earlier tests, but other clients can still read them."
+        )
+    elif config.option.blumfeld != BUILTIN:
         ignored = f", even with kafka_isolation = {RESET}" if marks.default_isolation(config) == RESET else ""
         text = (
             f"The tests are not isolated, because --kafka names an external cluster, which is never reset{ignored}. "

@@ -40,7 +40,10 @@ INI_OPTIONS: Final[dict[str, dict[str, Any]]] = {
     },
     "_broker": {
         "type": "linelist",
-        "help": "The `Cluster` arguments and broker properties of the shared broker, as NAME=VALUE.",
+        "help": (
+            "The `Cluster` arguments and broker properties of the shared broker, as NAME=VALUE. With start=early, it "
+            "starts before any conftest is imported."
+        ),
     },
 }
 """These options have no short names, because they are read before a conftest can claim such a name."""
@@ -63,7 +66,7 @@ class SharedBroker:
 
     Attributes:
         arguments: The `Cluster` arguments of the shared broker.
-        running: The shared broker, if `blumfeld_env` has started it.
+        running: The shared broker, if `blumfeld_env` or `start=early` has started it.
         variables: The values that `blumfeld_env` has set.
     """
 
@@ -73,6 +76,11 @@ class SharedBroker:
         with _usage_errors(BROKER):
             directory = config.inipath.parent if config.inipath else config.rootpath
             self.arguments = broker_options.parse_cluster_arguments(config.getini(BROKER), directory)
+            start = self.arguments.pop("start", None)
+            if start not in (None, "early"):
+                raise ValueError(f"start: expected early, which starts the broker before the imports, got {start!r}")
+        self._starts_early = start is not None
+        self._has_run_early = False
         self.running: Cluster | None = None
         self.variables: dict[str, str] = {}
         self._config = config
@@ -87,7 +95,11 @@ class SharedBroker:
 
     def set_variables(self, args: Sequence[str]) -> None:
         """Set the variables of `blumfeld_env`. Start the shared broker, unless `args` name an external cluster."""
+        self._has_run_early = True
         if not self._templates:
+            if self._starts_early and _chosen_servers(args)[0] == BUILTIN:
+                self.running = self._start_early(has_registry=False)
+                self._servers = self.running.bootstrap_servers
             return
         self._chosen = servers, registry = _chosen_servers(args)
         needs_registry = broker_options.needs_registry(self._templates)
@@ -140,7 +152,9 @@ class SharedBroker:
             try:
                 cluster = stack.enter_context(self._create())
             except StartFailed as error:
-                raise pytest.UsageError(f"{ENV}: the shared broker did not start: {error}") from None
+                raise pytest.UsageError(
+                    f"{ENV if self._templates else BROKER}: the shared broker did not start: {error}"
+                ) from None
         self._start_warnings += [str(warning.message) for warning in caught]
         return cluster
 
@@ -150,7 +164,9 @@ class SharedBroker:
         with _usage_errors(BROKER):
             known = inspect.signature(Cluster).parameters
             if unknown := sorted(self.arguments.keys() - known.keys()):
-                raise ValueError(f"unknown name {unknown[0]}: expected a broker property, or one of {', '.join(known)}")
+                raise ValueError(
+                    f"unknown name {unknown[0]}: expected a broker property, or one of {', '.join([*known, 'start'])}"
+                )
             cluster = Cluster(**{"requests": True, **self.arguments})
         cluster.isolation_steps.keeps_schema_ids = True  # before `start`, which may start the registry
         return cluster
@@ -169,12 +185,12 @@ class SharedBroker:
     def configure(self, notes: SummarySection) -> None:
         """Check the options against the parsed command line, and begin to check the fixtures."""
         config = self._config
-        if not self._templates and not self.arguments:
+        if not self._templates and not self.arguments and not self._starts_early:
             return
-        if self._templates and not self.variables:
+        if (self._templates or self._starts_early) and not self._has_run_early:
             raise pytest.UsageError(
-                f"{ENV} needs the plugin before the conftests, but a conftest loads it: "
-                "add `-p blumfeld.testing.plugin` to addopts"
+                f"{ENV if self._templates else 'start=early'} needs the plugin before the conftests, but a conftest "
+                "loads it: add `-p blumfeld.testing.plugin` to addopts"
             )
         if self._templates and self._chosen != (config.option.blumfeld, config.option.blumfeld_registry):
             raise pytest.UsageError(
@@ -207,6 +223,13 @@ class SharedBroker:
             "the service could use another broker than the fixtures. Remove that assignment, or make it a default, "
             "as os.environ.setdefault() and load_dotenv(override=False) do"
         )
+
+    def find_redirected_variables(self) -> list[str]:
+        """Return the variables of `blumfeld_env` that should name the shared broker, and no longer have its port."""
+        port = (self._servers or "").partition(",")[0].rpartition(":")[2]
+        return [
+            name for name, value in self.variables.items() if port in value and port not in os.environ.get(name, "")
+        ]
 
     def pytest_collection_finish(self) -> None:
         """Check the variables again, now that the test modules have imported the service."""

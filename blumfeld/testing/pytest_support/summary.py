@@ -35,6 +35,10 @@ class SummarySection:
         """Add a line about the current test, unless any process has added one with this key."""
         self._add_first(key, text, names_test=True)
 
+    def withdraw(self, key: str) -> None:
+        """Omit the line with this key, no matter when and in which process it is added."""
+        self._unreported.append((key, "", False))
+
     def _add_first(self, key: str, text: str, *, names_test: bool) -> None:
         if key not in self._keys:
             self._keys.add(key)
@@ -45,8 +49,9 @@ class SummarySection:
         """The section's lines so far."""
         unique: dict[str | int, str] = {}
         for position, (key, text) in enumerate(self._reported + [line[:2] for line in self._unreported]):
-            unique.setdefault(key or position, text)
-        return list(unique.values())
+            if (key or position) not in unique or not text:
+                unique[key or position] = text
+        return list(filter(None, unique.values()))
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, None]:

@@ -104,13 +104,13 @@ def test_reset_never_applies_to_an_external_cluster(kafka: Kafka, kafka_topic: s
     """
     output = run(tmp_path, "-o", "kafka_isolation=reset", "--kafka", kafka.bootstrap_servers, code=1, test_suite=text)
     assert "2 passed, 1 error" in output
-    assert "isolation: expected 'topics' or 'reset', got 'rest'" in output
+    assert "isolation: expected 'topics', 'reset' or 'records', got 'rest'" in output
     assert len(kafka.consume(kafka_topic)) == 1
 
 
 @pytest.mark.slow
 def test_invalid_ini_option(tmp_path: Path) -> None:
-    assert "kafka_isolation: expected topics or reset" in run(tmp_path, "-o", "kafka_isolation=rest", code=4)
+    assert "kafka_isolation: expected topics, reset or records" in run(tmp_path, "-o", "kafka_isolation=rest", code=4)
 
 
 FAULT_SUITE = """

@@ -1,0 +1,49 @@
+"""The `state/remove-records` endpoint, which empties partitions between tests without disturbing their consumers."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, cast
+
+from blumfeld.concurrency.awaitables import maybe_await
+from blumfeld.control.node import BadRequest
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.internal_topics import INTERNAL_TOPICS
+from blumfeld.protocol.primitives import uuid_to_text
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+    from blumfeld.broker.context import Broker
+    from blumfeld.control.node import Node
+
+
+async def remove_records(node: Node, *, offsets: dict[str, Any]) -> list[str]:
+    """Delete the records below the given offsets, and serve a consumer's fetch below them from the log start.
+
+    `offsets` has a list with one offset per partition for each topic ID. Compacted and internal topics keep their
+    records. Call this on every broker, because any replica can become the leader, and again after a restart. Return the
+    partitions that failed.
+    """
+    if node.clock_moved is None:
+        raise BadRequest(f"node {node.member.node_id} is a controller-only node: send this request to a broker")
+    if not all(isinstance(ends, list) and all(type(end) is int for end in ends) for ends in offsets.values()):
+        raise BadRequest('offsets must have a list of offsets for each topic ID, as in {"TOPIC_ID": [3, 0]}')
+    broker = cast("Broker", node.member)
+    return await maybe_await(broker.time_slicer.result_of(_remove(broker, offsets)))
+
+
+def _remove(broker: Broker, offsets: dict[str, list[int]]) -> Generator[None, None, list[str]]:
+    failures = []
+    for partition in list(broker.replicas.all()):
+        ends = offsets.get(uuid_to_text(partition.topic_id), [])
+        end = ends[partition.index] if partition.index < len(ends) else 0
+        if end <= 0 or partition.log.config.compact or partition.topic in INTERNAL_TOPICS:
+            continue
+        partition.isolated_offset = end
+        if partition.is_leader and partition.log_start_offset < end:
+            error = partition.log.advance_log_start_offset(end)
+            broker.replicas.notify_waiters(partition)
+            if error is not ErrorCode.NONE:
+                failures.append(f"{partition.topic}-{partition.index}: {error.name}")
+        yield
+    return failures

@@ -1,0 +1,44 @@
+"""Read the end offsets of all of an application's topics, with one request for each broker."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from blumfeld.client.consumer.consumer import LATEST
+from blumfeld.client.errors import check
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.offsets import list_offsets_request
+from blumfeld.registry import SCHEMAS_TOPIC
+from blumfeld.testing.view import TopicKey
+
+if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
+
+
+async def read_end_offsets(client: ClusterClient, *, skips_offline: bool) -> dict[TopicKey, dict[int, int]]:
+    """Return the end offsets by topic and partition, without internal topics and that of the schema registry.
+
+    A partition without a leader is awaited, unless `skips_offline` is true.
+    """
+
+    async def attempt() -> dict[TopicKey, dict[int, int]]:
+        keys: dict[str, TopicKey] = {}
+        by_leader: dict[int, dict[str, list[int]]] = {}
+        for topic in (await client.metadata()).topics:
+            if topic.name and not topic.is_internal and topic.name != SCHEMAS_TOPIC:
+                keys[topic.name] = TopicKey(topic.name, topic.topic_id)
+                for partition in topic.partitions:
+                    if partition.leader_id >= 0:
+                        led = by_leader.setdefault(partition.leader_id, {})
+                        led.setdefault(topic.name, []).append(partition.partition_index)
+                    elif not skips_offline:
+                        check(ErrorCode.LEADER_NOT_AVAILABLE, f"{topic.name}-{partition.partition_index}")
+        ends: dict[TopicKey, dict[int, int]] = {key: {} for key in keys.values()}
+        for leader, led in by_leader.items():
+            for result in (await client.broker(leader, list_offsets_request(led.items(), LATEST))).topics:
+                for entry in result.partitions:
+                    check(entry.error_code, f"offsets of {result.name}-{entry.partition_index}")
+                    ends[keys[result.name]][entry.partition_index] = entry.offset
+        return ends
+
+    return await client.retry(attempt)

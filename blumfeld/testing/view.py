@@ -1,0 +1,119 @@
+"""Decide which records of a shared cluster belong to the current test.
+
+Two kinds of records belong to an earlier test. An *old* record lies below the offset at which its partition ended when
+this test began. A *late* record arrived after that, from a producer that was not flushed, and only its timestamp
+reveals that. The mode `records` hides both kinds. In the other modes, reading a late record causes a note.
+
+A correct service can also write an old timestamp: one that it copies from its input, or the boundary of a window. Those
+records are never late.
+"""
+
+from __future__ import annotations
+
+import time
+from bisect import bisect_right
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from blumfeld.client.consumer.consumer import has_append_time
+from blumfeld.env.unpatched import wall_time
+from blumfeld.testing.helpers import notices
+
+if TYPE_CHECKING:
+    from blumfeld.client.consumer.consumer import Consumed
+
+MAX_LATE_RECORDS: Final = 10
+_WINDOW_UNIT_MS: Final = 1000
+_HIDDEN: Final = (
+    "the record at {} was hidden, because its timestamp lies within an earlier test. Its producer probably sent it "
+    "after that test had ended: flush the producer at the end of each test."
+)
+_VISIBLE: Final = (
+    "it read the record at {}, which was made during an earlier test and delivered after the cleanup, so an assertion "
+    "can pass by mistake. Flush the producer at the end of each test, or set kafka_isolation = records."
+)
+
+
+class TopicKey(NamedTuple):
+    """The identity of a topic. A restart can create the same name again, and brokers before Kafka 2.8 have no IDs."""
+
+    name: str
+    id: bytes
+
+
+class View:
+    """The records of one cluster that the current test sees.
+
+    Attributes:
+        hides: Whether the test uses the mode `records`.
+        starts: The end of the old records in each partition that has any.
+        old_topics: In the other modes, the topics that hold old records.
+        late: The first late records that the test has tried to read, by their place.
+    """
+
+    def __init__(self) -> None:
+        self.hides = False
+        self.starts: dict[TopicKey, dict[int, int]] = {}
+        self.old_topics: set[str] = set()
+        self.late: dict[str, Consumed] = {}
+        self._earlier_tests_ms: list[tuple[int, int]] = []
+        self._began_ms: int | None = None
+        self._own_timestamps: set[int] = set()
+        self._is_clock_behind = False
+
+    def begin_test(self) -> None:
+        """Start the current test's period, unless it has started."""
+        if self._began_ms is None:
+            self._began_ms = int(wall_time() * 1000)
+
+    def end_test(self) -> None:
+        """Make the current test an earlier one."""
+        if self._began_ms is not None:
+            self._earlier_tests_ms.append((self._began_ms, int(wall_time() * 1000)))
+        self._began_ms, self._is_clock_behind = None, False
+        self._own_timestamps, self.old_topics, self.late = set(), set(), {}
+
+    def first_offsets(self, name: str, topic_id: bytes) -> Mapping[int, int]:
+        """Return the first visible offset in each of a topic's partitions that has old records."""
+        return self.starts.get(TopicKey(name, topic_id), {}) if self.hides else {}
+
+    def on_producing(self, timestamps: Iterable[int | None]) -> None:
+        """Note the timestamps that the test itself produces."""
+        self._own_timestamps.update(each for each in timestamps if each is not None and self._is_in_earlier_test(each))
+
+    def without_late(self, records: list[Consumed]) -> list[Consumed]:
+        """Report the late records, and return the records that the test sees."""
+        if self._began_ms is None or not self._earlier_tests_ms:
+            return records
+        now_s: object = time.time()  # a producer in this process stamps its records with this clock, even a mocked one
+        self._is_clock_behind |= isinstance(now_s, int | float) and self._is_in_earlier_test(int(now_s * 1000))
+        if self._is_clock_behind:
+            return records
+        timely = []
+        for record in records:
+            if self._is_late(record):
+                self._report(record)
+            else:
+                timely.append(record)
+        return timely if self.hides else records
+
+    def _is_late(self, record: Consumed) -> bool:
+        return (
+            self._is_in_earlier_test(record.timestamp)
+            and record.timestamp not in self._own_timestamps
+            and record.timestamp % _WINDOW_UNIT_MS != 0
+            and not has_append_time(record)
+            and record.topic not in self.old_topics
+        )
+
+    def _is_in_earlier_test(self, time_ms: int) -> bool:
+        if self._began_ms is None or time_ms >= self._began_ms:
+            return False
+        following = bisect_right(self._earlier_tests_ms, time_ms, key=lambda period: period[0])
+        return following > 0 and time_ms <= self._earlier_tests_ms[following - 1][1]
+
+    def _report(self, record: Consumed) -> None:
+        place = f"{record.topic}-{record.partition} offset {record.offset}"
+        if place not in self.late and len(self.late) < MAX_LATE_RECORDS:
+            self.late[place] = record
+            notices.note((_HIDDEN if self.hides else _VISIBLE).format(place), "late records")
