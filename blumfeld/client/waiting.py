@@ -49,10 +49,13 @@ class Progress:
 
     A check remembers the last record that it finds in a partition, and does not fetch it again while the group's offset
     is not past it. Compaction can remove that record, so call `forget` before the last check.
+
+    `first_offsets` holds the offset in each partition below which records need not be consumed.
     """
 
-    def __init__(self, cluster: ClusterClient, topic: str) -> None:
+    def __init__(self, cluster: ClusterClient, topic: str, first_offsets: Mapping[int, int] | None = None) -> None:
         self._cluster = cluster
+        self._first_offsets = first_offsets or {}
         self._topic = topic
         self._last_offsets: dict[int, int] = {}
         self.committed: dict[int, int] = {}
@@ -83,6 +86,7 @@ class Progress:
         consumer's committed offset can stay below the end offset. The result is False if the range includes an open
         transaction, or records that have been deleted.
         """
+        position = max(position, self._first_offsets.get(partition, 0))
         if position >= end:
             return True
         consumer = Consumer(self._cluster, read_committed=True)

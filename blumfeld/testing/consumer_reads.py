@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.client.consumer.consumer import EARLIEST, Consumer
+from blumfeld.client.consumer.consumer import EARLIEST
 from blumfeld.client.errors import ClientError
 from blumfeld.client.groups import Groups
 from blumfeld.testing import client_activity
@@ -48,7 +48,7 @@ def start_tracking(connection: Connection) -> None:
 
 def _first_offsets(connection: Connection, topic: str) -> dict[int, int]:
     """Return the offset at which this test's records begin in each partition."""
-    return connection.run(Consumer(connection.client).offsets(topic, None, EARLIEST))
+    return connection.run(connection.offsets(topic, EARLIEST))
 
 
 def automatic_commit_due_s(connection: Connection, group: str, topic: str, waited_s: float) -> float:

@@ -87,7 +87,8 @@ def _formatter(kafka: Kafka) -> RecordFormatter:
 def _records(kafka: Kafka, topics: list[str], format_record: RecordFormatter) -> Iterator[str]:
     for topic in topics[:MAX_TOPICS]:
         ends = kafka.offsets(topic)
-        yield f"{topic}: end offsets {ends}"
+        firsts = dict(sorted(connection_of(kafka).first_offsets(topic).items()))
+        yield f"{topic}: end offsets {ends}" + (f"; this test's records begin at {firsts}" if firsts else "")
         for partition, end in ends.items():
             if end:
                 start = max(end - MAX_RECORDS, kafka.offsets(topic, EARLIEST)[partition])
@@ -133,13 +134,16 @@ def _progress(kafka: Kafka, group: Summary) -> str:
         if committed != missed.committed:  # a consumer also commits when it closes
             return f"committed {committed} for {missed.topic} only after the test had stopped waiting"
     topics = [] if group.kind == SHARE else sorted(group.topics.intersection(kafka.topics()))
+    firsts = {topic: connection_of(kafka).first_offsets(topic) for topic in topics[:MAX_TOPICS]}
+    earlier = sum(max(firsts.get(topic, {}).get(index, 0) - at, 0) for (topic, index), at in group.committed.items())
     uncommitted = [
         f"{topic}-{partition}"
-        for topic in topics[:MAX_TOPICS]
+        for topic in firsts
         for partition, end in kafka.offsets(topic).items()
-        if end and (topic, partition) not in group.committed
+        if end > firsts[topic].get(partition, 0) and (topic, partition) not in group.committed
     ]
-    return f"lag {group.lag}" + (f", but no committed offset for {', '.join(uncommitted)}" if uncommitted else "")
+    lag = f"lag {max(group.lag - earlier, 0) if earlier and group.lag else group.lag}"
+    return lag + (f", but no committed offset for {', '.join(uncommitted)}" if uncommitted else "")
 
 
 def _requests(cluster: Cluster) -> Iterable[str]:

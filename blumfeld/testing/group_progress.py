@@ -8,9 +8,11 @@ such a commit is due.
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from blumfeld.client import waiting
+from blumfeld.client.consumer.cursor import Cursor
 from blumfeld.testing import consumer_reads
 from blumfeld.testing.helpers import arguments, polling
 from blumfeld.testing.helpers.polling import timed_out
@@ -25,6 +27,10 @@ MAX_COMMIT_TIMEOUT_S: Final = 15.0
 _AUTOMATIC_COMMITS_HINT: Final = (
     "\nA consumer that commits automatically does so only every 5 s by default, and only while it runs: lower its "
     "auto.commit.interval.ms, or pass a longer timeout"
+)
+_LATER_START: Final = (
+    "\nOffsets do not restart at 0 in the isolation mode records. This test's records begin at offset {}, and only a "
+    "commit past that counts: omit the offset, or derive it from the result of kafka.produce"
 )
 
 
@@ -89,14 +95,18 @@ def assert_committed(
     end = kafka.offsets(topic).get(partition) if offset is None else offset
     if end is None:
         raise AssertionError(f"{topic} has no partition {partition}")
-    progress = waiting.Progress(connection.client, topic)
+    first_offsets = connection.first_offsets(topic)
+    progress = waiting.Progress(connection.client, topic, first_offsets)
+    first = first_offsets.get(partition, 0)
 
     def is_reached() -> bool:
         offsets.clear()
         offsets.update(kafka.committed(group))
         position = offsets.get((topic, partition))
-        if position is None or offset is not None:
-            return position is not None and position >= end
+        if position is None or (first and position <= first):  # an earlier test may have committed that
+            return False
+        if offset is not None:
+            return position >= end
         return connection.run(progress.is_past_last_record(partition, position, end))
 
     has_reached = _poll_for_commit(connection, group, topic, is_reached, timeout_s, progress.forget)
@@ -109,6 +119,7 @@ def assert_committed(
     raise timed_out(
         f"expected group {group} to commit offset {expected} of {topic}-{partition}, but found "
         f"{'no commit' if found is None else found}; its committed offsets: {others or 'none'}"
+        f"{_LATER_START.format(first) if first else ''}"
         f"{'' if has_reached else _give_up(connection, group, topic, committed)}"
     )
 
@@ -122,7 +133,8 @@ def assert_consumed(kafka: Client, connection: Connection, group: str, topic: st
     timeout_s = _commit_timeout_s(timeout)
     ends = dict(sorted(kafka.offsets(topic).items()))
     status = waiting.Observation(False, "")
-    progress = waiting.Progress(connection.client, topic)
+    first_offsets = connection.first_offsets(topic)
+    progress = waiting.Progress(connection.client, topic, first_offsets)
 
     def is_consumed() -> bool:
         nonlocal status
@@ -132,11 +144,26 @@ def assert_consumed(kafka: Client, connection: Connection, group: str, topic: st
     if not _poll_for_commit(connection, group, topic, is_consumed, timeout_s, progress.forget):
         observed = status.observed + _give_up(connection, group, topic, progress.committed)
         raise timed_out(f"expected group {group} to consume {topic} up to offsets {ends}, but {observed}")
-    if not any(ends.values()):
-        raise AssertionError(f"expected group {group} to consume {topic}, but the topic is empty")
-    if all(name != topic for name, _ in kafka.committed(group)):
+    late = _count_late_records(connection, topic, ends)
+    if sum(end - first_offsets.get(index, 0) for index, end in ends.items()) <= late:
+        detail = " for this test" if first_offsets or late else ""
+        raise AssertionError(f"expected group {group} to consume {topic}, but the topic is empty{detail}")
+    committed = {index: position for (name, index), position in kafka.committed(group).items() if name == topic}
+    if all(position <= first_offsets.get(index, -1) for index, position in committed.items()):
         raise AssertionError(f"expected group {group} to consume {topic}, but the topic has only aborted records")
     consumer_reads.note_if_never_fetched(connection, group, topic, ends)
+
+
+def _count_late_records(connection: Connection, topic: str, ends: dict[int, int]) -> int:
+    """Return the number of records below `ends` that the view hides because of their timestamps."""
+    if not connection.view.hides:
+        return 0
+    first_offsets = partial(connection.view.first_offsets, topic)
+    records, _ = connection.run(
+        Cursor(connection.client, topic, read_committed=False, first_offsets=first_offsets).read()
+    )
+    records = [record for record in records if record.offset < ends.get(record.partition, 0)]
+    return len(records) - len(connection.view.without_late(records))
 
 
 def wait_for_assignment(connection: Connection, group: str, members: int, timeout: Seconds | None) -> None:
@@ -153,7 +180,7 @@ def wait_until_consumed(kafka: Client, connection: Connection, group: str, topic
     __tracebackhide__ = True
     ends = kafka.offsets(topic)
     description = f"group {group} has committed the end offsets {ends} of {topic}"
-    progress = waiting.Progress(connection.client, topic)
+    progress = waiting.Progress(connection.client, topic, connection.first_offsets(topic))
     try:
         _wait(connection, lambda: progress.consumed(group, ends), group, description, timeout, progress.forget)
     except TimeoutError:

@@ -770,7 +770,8 @@ class Kafka:
             offset: The expected committed offset. By default, the group's offset must be past the partition's last
                 record, ignoring transaction markers and aborted records.
             partition: The partition's index. Use `assert_consumed` to check all partitions.
-            timeout: How long to wait for the commit, in seconds or as a timedelta.
+            timeout: How long to wait for the commit, in seconds or as a timedelta. The default is 5 seconds, or up to
+                15 while an automatic commit is due.
 
         Returns:
             The committed offset.
@@ -789,7 +790,8 @@ class Kafka:
         Args:
             group: The group ID.
             topic: The topic's name.
-            timeout: How long to wait for the commits, in seconds or as a timedelta.
+            timeout: How long to wait for the commits, in seconds or as a timedelta. The default is 5 seconds, or up to
+                15 while an automatic commit is due.
 
         Raises:
             AssertionError: If a record is not consumed. An empty topic also fails, because nothing would be checked.
@@ -817,6 +819,9 @@ class Kafka:
 
     def wait_for_assignment(self, group: str, *, members: int = 1, timeout: Seconds | None = None) -> None:
         """Wait until a group is stable and enough members have partitions assigned.
+
+        On the brokers of a `Cluster`, it then waits up to a second for their first fetch, so that a consumer that
+        starts at `latest` misses no later record.
 
         Args:
             group: The group ID.
