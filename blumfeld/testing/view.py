@@ -34,6 +34,10 @@ _VISIBLE: Final = (
 )
 
 
+def _now_ms() -> int:
+    return int(wall_time() * 1000)
+
+
 class TopicKey(NamedTuple):
     """The identity of a topic. A restart can create the same name again, and brokers before Kafka 2.8 have no IDs."""
 
@@ -58,19 +62,37 @@ class View:
         self.late: dict[str, Consumed] = {}
         self._earlier_tests_ms: list[tuple[int, int]] = []
         self._began_ms: int | None = None
+        self._running_since_ms: int | None = None
         self._own_timestamps: set[int] = set()
         self._is_clock_behind = False
 
     def begin_test(self) -> None:
         """Start the current test's period, unless it has started."""
         if self._began_ms is None:
-            self._began_ms = int(wall_time() * 1000)
+            self._began_ms = self._running_since_ms = _now_ms()
+
+    def pause(self) -> None:
+        """Leave the time until `resume` out of the test, because the records of that time outlive it."""
+        if self._running_since_ms is not None:
+            self._earlier_tests_ms.append((self._running_since_ms, _now_ms() - 1))
+            self._running_since_ms = None
+
+    def resume(self) -> None:
+        """Continue the current test's period, if there is one."""
+        if self._began_ms is not None and self._running_since_ms is None:
+            self._running_since_ms = _now_ms() + 1
+
+    def accept_earlier_timestamps(self) -> None:
+        """Regard no timestamp up to now as late, because a snapshot or a seed has brought back lasting records."""
+        self.pause()
+        self._earlier_tests_ms.clear()
+        self.resume()
 
     def end_test(self) -> None:
         """Make the current test an earlier one."""
-        if self._began_ms is not None:
-            self._earlier_tests_ms.append((self._began_ms, int(wall_time() * 1000)))
-        self._began_ms, self._is_clock_behind = None, False
+        if self._running_since_ms is not None:
+            self._earlier_tests_ms.append((self._running_since_ms, _now_ms()))
+        self._began_ms, self._running_since_ms, self._is_clock_behind = None, None, False
         self._own_timestamps, self.old_topics, self.late = set(), set(), {}
 
     def first_offsets(self, name: str, topic_id: bytes) -> Mapping[int, int]:

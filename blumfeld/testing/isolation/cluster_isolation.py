@@ -61,6 +61,7 @@ class Isolation:
 
     def begin_lasting(self, owner: object) -> None:
         """Let what is created from now until `end_lasting` outlive the tests. Such periods can be nested."""
+        self.state.view.pause()
         self._cleanup.begin_lasting(owner)
         if self._records.is_shared and self.state.is_serving:
             self._records.begin_lasting(owner)
@@ -70,6 +71,7 @@ class Isolation:
         self._cleanup.end_lasting(owner)
         if self._records.is_shared:
             self._records.end_lasting(owner)
+        self.state.view.resume()
 
     def release(self, owner: object) -> None:
         """Stop warning about the loss of the topics that were kept for an owner."""
@@ -90,6 +92,7 @@ class Isolation:
 
     def on_seeded(self, topics: Collection[str]) -> None:
         """Keep the records that a restarted cluster has loaded from its seed."""
+        self.state.view.accept_earlier_timestamps()
         if self._records.is_shared:
             self._records.keep_records(topics)
 
@@ -97,6 +100,7 @@ class Isolation:
         """Adapt to a test's own reset or restore of the cluster."""
         self._evictions.wait_for_consumers(after_reset=True)
         self.state.view.old_topics.clear()
+        self.state.view.accept_earlier_timestamps()
         if self._records.is_shared:
             self._records.on_restored()
 

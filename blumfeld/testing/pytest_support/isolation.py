@@ -216,10 +216,12 @@ class SharedClusters:
             shared.begin_lasting(request)
         external = self._external if test.is_prepared else None
         if external:
+            external.view.pause()
             external.begin_lasting(request)
         yield
         if external:
             external.end_lasting(request)
+            external.view.resume()
         for shared in self._clusters.values():
             if test.is_prepared or shared not in earlier:
                 shared.end_lasting(request)
