@@ -678,7 +678,7 @@ class Cluster:
             lambda: connection_of(self.kafka),
             get_registry,
             lambda: [broker.control for broker in self.brokers.values() if broker.is_running],
-            self.isolation_steps.start_brokers,
+            lambda: None if self._state.is_serving else self.isolation_steps.start_brokers(),
             self._describe_ready,
         )
 

@@ -104,14 +104,15 @@ class Program:
 
     def resume_reading(self) -> None:
         """Before a test, make the program read its topics again unless it has failed. An error becomes its failure."""
-        if self.has_failed() or self._reading is None:
+        reading = self._reading
+        if reading is None or self.has_failed():
             return
         try:
-            if not self.is_running():
-                self.target.start_brokers()
+            self.target.start_brokers()
+            if self.is_running() and reading.begin_again_if_replaced() and not self._poll(reading):
+                self._end(STOP_TIMEOUT_S)  # its client has not noticed the new topic
+            if not self.is_running() and not self.has_failed():
                 self.start()
-            elif self._reading.create_topics():
-                self._wait_for(self._reading)
         except Exception as error:  # noqa: BLE001  the test fails with it, instead of the setup
             self.failure = self.failure or f"cannot restart {self.command.name}: {error}"
 
@@ -140,10 +141,14 @@ class Program:
         if self not in programs:
             programs.append(self)
 
+    def _poll(self, reading: Reading) -> bool:
+        """Wait until the program reads its topics or has ended. Return False after a timeout."""
+        return poll(lambda: reading.is_complete() or not self.is_running(), self._timeout_s)
+
     def _wait_for(self, reading: Reading) -> None:
         __tracebackhide__ = True
         topics = ", ".join(self.command.reads)
-        if poll(lambda: reading.is_complete() or not self.is_running(), self._timeout_s) and self.is_running():
+        if self._poll(reading) and self.is_running():
             return
         if not self.is_running() and self._exit_code == 0 and reading.has_tried_all():
             return  # a job has processed the existing records

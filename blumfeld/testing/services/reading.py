@@ -11,6 +11,9 @@ The program reads a topic if its groups are stable, and one of these holds:
    rebalance. A member without a committed offset chooses its position again after a rebalance.
 3. It fetches some partitions without such an assignment, and has added none for `SETTLE_S`. Only the program knows
    which partitions it has chosen.
+
+A reset of the cluster replaces the topics and empties the groups. The program then keeps fetching until it rejoins and
+chooses its positions again, so only its fetches after that rebalance count.
 """
 
 from __future__ import annotations
@@ -56,7 +59,8 @@ class Reading:
         self._fetched: set[Partition] = set()
         self._changed_s = 0.0
         self._requests_at_rebalance: dict[str, int] | None = None
-        self.create_topics()
+        self._groups_to_rejoin: set[str] = set()
+        self._create_topics()
         connection = target.connect()
         listed = connection.run(Groups(connection.client).listed())
         groups = self._describe_groups(group.group_id for group in listed if group.group_state != "Empty")
@@ -65,9 +69,19 @@ class Reading:
         if not self._mark:
             raise ControlError("reads: no broker can be observed: start the brokers, with blumfeld.control.port=0")
 
-    def create_topics(self) -> bool:
-        """Create the missing topics. Return whether any topic is another one than at the last call."""
-        connection, earlier_ids = self._target.connect(), self._topic_ids
+    def begin_again_if_replaced(self) -> bool:
+        """Create the missing topics. If any topic has been replaced, discard the progress and return True."""
+        earlier_ids = self._topic_ids
+        self._create_topics()
+        if self._topic_ids == earlier_ids:
+            return False
+        assigned = ((group, each.assignment) for group in self._groups for each in group.members)
+        self._groups_to_rejoin = {group.id for group, assignment in assigned if self._wanted.intersection(assignment)}
+        self._requests_at_rebalance = None
+        return True
+
+    def _create_topics(self) -> None:
+        connection = self._target.connect()
         client, self._topic_ids, self._wanted = connection.client, {}, set()
         for name in self._topics:
             if connection.run(connection.is_unknown(name)):
@@ -79,17 +93,18 @@ class Reading:
             topic = connection.run(client.topic(name, leading=()))
             self._topic_ids[name] = topic.topic_id
             self._wanted |= {(name, partition.partition_index) for partition in topic.partitions}
-        return self._topic_ids != earlier_ids
 
     def is_complete(self) -> bool:
         """Ask the brokers, and return whether the program reads all its topics."""
         self._observe()
-        if any(group.state != "Stable" for group in self._groups):
+        stable = {group.id for group in self._groups if group.state == "Stable"}
+        if len(stable) < len(self._groups) or not self._groups_to_rejoin <= stable:
             self._changed_s, self._requests_at_rebalance = real_time.monotonic(), None
             return False
         missing = self._wanted - self._fetched
         left_to_others = missing & self._assigned(is_own=False) - self._assigned(is_own=True)
-        if left_to_others and not self._have_others_fetched(left_to_others):
+        doubtful = left_to_others | (self._fetched if self._groups_to_rejoin else set())
+        if doubtful and not self._were_fetched_again(doubtful):
             return False
         missing -= left_to_others
         if not missing:
@@ -137,7 +152,7 @@ class Reading:
         members = (each for group in self._groups for each in group.members)
         return set().union(*(each.assignment for each in members if (each.id not in self._earlier_members) == is_own))
 
-    def _have_others_fetched(self, partitions: set[Partition]) -> bool:
+    def _were_fetched_again(self, partitions: set[Partition]) -> bool:
         """Return whether each partition was in a fetch that began after the groups were first seen to be stable."""
         details = self._details()
         if self._requests_at_rebalance is None:

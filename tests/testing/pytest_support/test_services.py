@@ -46,9 +46,13 @@ def test_last(greeter, greet):
 """
 
 
-@pytest.mark.parametrize("mode", ["topics", pytest.param("reset", marks=pytest.mark.full)])
-def test_a_shared_program_is_restarted(tmp_path, mode):
-    assert "4 passed" in run(tmp_path, "-o", f"kafka_isolation={mode}", conftest=CONFTEST, test_it=RESTARTS)
+@pytest.mark.parametrize(
+    ("mode", "client"),
+    [("topics", "classic"), *(pytest.param("reset", each, marks=pytest.mark.full) for each in ("classic", "aiokafka"))],
+)
+def test_a_shared_program_is_restarted(tmp_path, mode, client):
+    conftest = CONFTEST.replace("classic", client)
+    assert "4 passed" in run(tmp_path, "-o", f"kafka_isolation={mode}", conftest=conftest, test_it=RESTARTS)
 
 
 FAILURES = """
