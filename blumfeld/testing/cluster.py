@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from blumfeld.launch.seed.seed_file import Seed, SeedSource
     from blumfeld.node.cluster_security import ClusterSecurity
     from blumfeld.node.ready_file import Ready
+    from blumfeld.testing.connection import Connection
     from blumfeld.testing.faults.clock import Clock
     from blumfeld.testing.faults.request_faults import Fault
     from blumfeld.testing.faults.request_log import Request
@@ -220,8 +221,8 @@ class Cluster:
         self._kafka: Kafka | None = None
         self._control_port: ClusterPort | None = None
         self._has_started = False
-        self._address: str | None = None
-        """The bootstrap servers, from a successful start until `stop`."""
+        self._service_client: Kafka | None = None
+        """The client that watches the programs of `run`. A test may close `kafka`."""
         self._state = ClusterState(
             self.brokers,
             timeout_s,
@@ -255,7 +256,7 @@ class Cluster:
                 if isinstance(error, PlanError):
                     raise StartFailed(str(error)) from None
                 raise
-        self._has_started, self._address = True, self.bootstrap_servers
+        self._has_started = True
         return self
 
     def _warn_if_empty(self, *, reseeds: bool) -> None:
@@ -424,9 +425,7 @@ class Cluster:
             return
         keeps_files = bool(self._keep_data) and self._has_started and self._plan.is_temporary
         try:
-            if self._address is not None:
-                sharing.stop_programs(self._address)
-                self._address = None  # another cluster can get the same ports
+            sharing.stop_programs(self._state)
             if self._has_started:
                 self._loss.measure()
         finally:
@@ -439,6 +438,9 @@ class Cluster:
         if self._kafka is not None:
             self._kafka.close()
             self._kafka = None
+        if self._service_client is not None:
+            self._service_client.close()
+            self._service_client = None
         if self._control_port is not None:
             self._control_port.shut_down()
             self._control_port = None
@@ -673,14 +675,12 @@ class Cluster:
     def _service_target(self, get_registry: Callable[[], SchemaRegistry | None]) -> Target:
         from blumfeld.testing.services.target import Target
 
-        return Target(
-            self.bootstrap_servers,
-            lambda: connection_of(self.kafka),
-            get_registry,
-            lambda: [broker.control for broker in self.brokers.values() if broker.is_running],
-            lambda: None if self._state.is_serving else self.isolation_steps.start_brokers(),
-            self._describe_ready,
-        )
+        def connect() -> Connection:
+            self._service_client = self._service_client or self._connect()
+            return connection_of(self._service_client)
+
+        start_brokers = self.isolation_steps.start_brokers
+        return Target(self.bootstrap_servers, connect, get_registry, self._state, start_brokers, self._describe_ready)
 
     def _describe_ready(self) -> Ready:
         """Return what `blumfeld up` would write to its ready file for this cluster."""

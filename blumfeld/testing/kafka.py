@@ -780,6 +780,7 @@ class Kafka:
             AssertionError: If the committed offset differs. The message lists the group's committed offsets.
         """
         __tracebackhide__ = True
+        self._connection.check()  # a failed service explains a missing topic
         return group_progress.assert_committed(self, self._connection, group, topic, offset, partition, timeout)
 
     def assert_consumed(self, group: str, topic: str, *, timeout: Seconds | None = None) -> None:
@@ -798,6 +799,7 @@ class Kafka:
             RequestFailed: If the topic does not exist.
         """
         __tracebackhide__ = True
+        self._connection.check()  # a failed service explains a missing topic
         group_progress.assert_consumed(self, self._connection, group, topic, timeout)
 
     def groups(self) -> list[Summary]:
@@ -849,6 +851,7 @@ class Kafka:
             TimeoutError: If the group does not commit the records in time. The message shows the group's progress.
         """
         __tracebackhide__ = True
+        self._connection.check()  # a failed service explains a missing topic
         group_progress.wait_until_consumed(self, self._connection, group, topic, timeout)
 
     def wait_until(

@@ -10,6 +10,7 @@ import sys
 assert sys.platform == "win32"
 
 import _winapi
+import os
 import shutil
 import subprocess
 import threading
@@ -33,9 +34,10 @@ class ProcessTree:
         read_output: Callable[[IO[bytes]], None],
         cwd: str | None = None,
     ) -> None:
+        # Windows would search the directory and PATH of this process, and only for `.exe` files.
+        program = os.path.join(cwd or "", words[0]) if os.path.dirname(words[0]) else words[0]
         self._first = subprocess.Popen(  # noqa: S603  running the user's command is the purpose
-            # Windows searches the PATH of this process, and only for `.exe` files.
-            [shutil.which(words[0], path=environment.get("PATH")) or words[0], *words[1:]],
+            [shutil.which(program, path=environment.get("PATH")) or program, *words[1:]],
             env=environment,
             cwd=cwd,
             stdin=subprocess.DEVNULL,

@@ -57,6 +57,7 @@ class Program:
         self.command = command
         self.target = target
         self.bootstrap_servers = target.bootstrap_servers
+        self.cluster = target.cluster
         self.owner = current_owner()
         self.output = Output()
         self.is_closed = self.is_in_block = self.is_reported = False
@@ -78,7 +79,7 @@ class Program:
         __tracebackhide__ = True
         if self.is_running():
             raise RuntimeError(f"{self.command.name} is still running: call stop() or kill() before start()")
-        if self.command.reads and self.target.describe is None:
+        if self.command.reads and self.cluster is None:
             if frameworks:
                 frameworks[-1].skip_if_external()
             raise RuntimeError(
@@ -108,7 +109,8 @@ class Program:
         if reading is None or self.has_failed():
             return
         try:
-            self.target.start_brokers()
+            if not self.target.get_controls():
+                self.target.start_brokers()
             if self.is_running() and reading.begin_again_if_replaced() and not self._poll(reading):
                 self._end(STOP_TIMEOUT_S)  # its client has not noticed the new topic
             if not self.is_running() and not self.has_failed():

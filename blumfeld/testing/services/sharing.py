@@ -7,9 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 from blumfeld.testing.services.owners import Owner, current_owner, is_in_test, owners
+
+if TYPE_CHECKING:
+    from blumfeld.testing.cluster_state import ClusterState
 
 
 class Shared(Protocol):
@@ -17,6 +20,7 @@ class Shared(Protocol):
 
     owner: Owner | None
     bootstrap_servers: str
+    cluster: ClusterState | None
 
     def is_running(self) -> bool: ...
     def has_failed(self) -> bool: ...
@@ -66,11 +70,11 @@ def end_owner(owner: Owner) -> None:
             program.discard()
 
 
-def stop_programs(bootstrap_servers: str) -> None:
+def stop_programs(cluster: ClusterState) -> None:
     """Stop the programs of a cluster. If a test does that to a shared program, the next test restarts it."""
     with ExitStack() as stack:
         for program in programs:
-            if program.bootstrap_servers == bootstrap_servers:
+            if program.cluster is cluster:
                 is_shared = is_in_test() and program.owner is not current_owner()
                 stack.callback(program.stop if is_shared else program.discard)
 

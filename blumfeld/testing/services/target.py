@@ -14,6 +14,7 @@ from blumfeld.testing.services.owners import frameworks
 if TYPE_CHECKING:
     from blumfeld.control.client import Control
     from blumfeld.node.ready_file import Ready
+    from blumfeld.testing.cluster_state import ClusterState
     from blumfeld.testing.connection import Connection
     from blumfeld.testing.registry import SchemaRegistry
     from blumfeld.testing.services.command import Command
@@ -24,15 +25,21 @@ class Target:
     """The cluster of a program. The functions are called for each start, because a cluster can be restarted.
 
     Attributes:
-        describe: A function that returns the content of the cluster's ready file, or None for an external cluster.
+        cluster: The state of the `Cluster`, or None if the brokers are external.
+        describe: A function that returns the content of the `Cluster`'s ready file.
     """
 
     bootstrap_servers: str
     connect: Callable[[], Connection]
     get_registry: Callable[[], SchemaRegistry | None]
-    get_controls: Callable[[], list[Control]] = list
+    cluster: ClusterState | None = None
     start_brokers: Callable[[], None] = lambda: None
     describe: Callable[[], Ready] | None = None
+
+    def get_controls(self) -> list[Control]:
+        """Return the control ports of the brokers that run and are not paused."""
+        brokers = self.cluster.brokers.values() if self.cluster else ()
+        return [broker.control for broker in brokers if broker.is_running and not broker.is_paused]
 
     def variables(self, command: Command, directory: str) -> dict[str, str]:
         """Return the variables of a start, and write the files that they name into `directory`."""
@@ -56,6 +63,7 @@ class Target:
 
 
 def _with_scripts(path: str) -> str:
-    """Put the programs of the tests' Python environment in a PATH. A virtual environment comes first, as if active."""
+    """Put the programs of the tests' Python environment first in a PATH, as its activation would."""
     scripts = sysconfig.get_path("scripts")
-    return os.pathsep.join((scripts, path) if sys.prefix != sys.base_prefix else (path, scripts))
+    is_system_directory = sys.prefix == sys.base_prefix and scripts in path.split(os.pathsep)
+    return path if is_system_directory else os.pathsep.join((scripts, path))

@@ -138,3 +138,8 @@ def test_the_topic_was_the_tests_own(kafka):
 def test_blumfeld_env_and_mocks(tmp_path):
     option = "blumfeld_env=BROKER=kafka://{bootstrap_servers}"
     assert "3 passed" in run(tmp_path, "-pfakefs", "-o", option, conftest=CONFTEST, test_it=MOCKS)
+
+
+@pytest.mark.full
+def test_each_xdist_worker_has_its_own_program(tmp_path):
+    assert "4 passed" in run(tmp_path, "-n2", conftest=CONFTEST, test_it=RESTARTS)

@@ -102,3 +102,16 @@ def test_a_block_of_isolated_restarts_a_shared_program_and_stops_its_own():
         with cluster.isolated():
             assert_greets(cluster.kafka, "ana", partitions=1)
         assert shared.output.count("started") == 2
+
+
+@pytest.mark.full
+def test_a_job_on_a_secured_cluster_may_exit_once_it_has_read():
+    job = (
+        "kafka-console-consumer --bootstrap-server $KAFKA_BOOTSTRAP_SERVERS --topic a --from-beginning --max-messages 1"
+    )
+    with Cluster(user="ana:secret") as cluster:
+        with cluster.kafka:  # `run` does not depend on this client
+            cluster.kafka.produce("a", "first")
+        service = cluster.run(["sh", "-c", job], reads="a")
+        assert service.wait() == 0
+        assert "first\n" in service.output

@@ -118,6 +118,7 @@ def test_a_failure_fails_every_wait_and_assertion_of_every_client(blumfeld):
                     ("assert_not_produced", "a", "y"),
                     ("assert_committed", "group", "a"),
                     ("assert_consumed", "group", "a"),
+                    ("assert_consumed", "group", "missing"),
                     ("wait_for_assignment", "group"),
                     ("wait_until_consumed", "group", "a"),
                     ("wait_until", lambda: True),
