@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import NamedTuple
 
 
@@ -18,10 +17,8 @@ class Scope:
     """The conditions under which the current test's reads, waits and assertions run.
 
     Attributes:
-        checks: The functions that every wait and assertion calls. One raises an error if the test cannot pass any more.
         missed_commit: The last commit that an assertion or wait gave up on, for the failure report.
     """
 
     def __init__(self) -> None:
-        self.checks: list[Callable[[], None]] = []
         self.missed_commit: MissedCommit | None = None

@@ -16,9 +16,10 @@ from typing import IO, Final
 import psutil
 
 from blumfeld.checks.crash import NotChecked
-from blumfeld.env.platform.posix_tree import POLL_S, ProcessTree, tcp_sockets
 
 assert sys.platform != "win32"
+
+from blumfeld.env.platform.posix_tree import POLL_S, ProcessTree, tcp_sockets  # noqa: E402  only POSIX has it
 
 MAX_LINE_BYTES: Final = 2_000
 MAX_OUTPUT_BYTES: Final = 16 << 20

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.client.admin import group_members
 from blumfeld.client.errors import RequestFailed
@@ -58,7 +58,7 @@ class Reading:
         self._groups: list[Group] = []
         self._fetched: set[Partition] = set()
         self._changed_s = 0.0
-        self._requests_at_rebalance: dict[str, int] | None = None
+        self._fetches_at_rebalance: dict[str, int] | None = None
         self._groups_to_rejoin: set[str] = set()
         self._create_topics()
         connection = target.connect()
@@ -77,7 +77,7 @@ class Reading:
             return False
         assigned = ((group, each.assignment) for group in self._groups for each in group.members)
         self._groups_to_rejoin = {group.id for group, assignment in assigned if self._wanted.intersection(assignment)}
-        self._requests_at_rebalance = None
+        self._fetches_at_rebalance = None
         return True
 
     def _create_topics(self) -> None:
@@ -99,7 +99,7 @@ class Reading:
         self._observe()
         stable = {group.id for group in self._groups if group.state == "Stable"}
         if len(stable) < len(self._groups) or not self._groups_to_rejoin <= stable:
-            self._changed_s, self._requests_at_rebalance = real_time.monotonic(), None
+            self._changed_s, self._fetches_at_rebalance = real_time.monotonic(), None
             return False
         missing = self._wanted - self._fetched
         left_to_others = missing & self._assigned(is_own=False) - self._assigned(is_own=True)
@@ -123,8 +123,8 @@ class Reading:
         if found is None:
             return
         if unknown := [each.id for each in found if each.id not in self._is_own]:
-            details, foreign = self._details(), self._get_foreign_ports()
-            self._is_own |= {name: details.get(name, {}).get("port") not in foreign for name in unknown}
+            ports, foreign = self._client_ports(), self._get_foreign_ports()
+            self._is_own |= {name: ports.get(name) not in foreign for name in unknown}
         self._connections = [each for each in found if self._is_own[each.id]]
         groups = self._describe_groups({name for each in self._connections for name in each.groups})
         self._groups = [group for group in groups if {each.id for each in group.members} - self._earlier_members]
@@ -132,14 +132,15 @@ class Reading:
         if fetched != self._fetched:
             self._fetched, self._changed_s = fetched, real_time.monotonic()
 
-    def _details(self) -> dict[str, dict[str, Any]]:
-        """Return the entries of the `clients` endpoint by `Connection.id`."""
-        details: dict[str, dict[str, Any]] = {}
+    def _client_ports(self) -> dict[str, int]:
+        """Return the client's port of each connection, by `Connection.id`."""
+        ports: dict[str, int] = {}
         for control in self._target.get_controls():
             prefixes = {name.partition("/")[2]: name for name in client_activity.start_tracking([control])}
-            with suppress(ControlError):  # the next observation is then unknown too
-                details |= {f"{prefixes[c['listener']]}/{c['connection']}": c for c in control.call("clients")}
-        return details
+            with suppress(ControlError, KeyError):  # the broker has just stopped
+                for client in control.call("clients"):
+                    ports[f"{prefixes[client['listener']]}/{client['connection']}"] = client["port"]
+        return ports
 
     def _describe_groups(self, names: Iterable[str]) -> list[Group]:
         connection, groups = self._target.connect(), []
@@ -154,16 +155,13 @@ class Reading:
 
     def _were_fetched_again(self, partitions: set[Partition]) -> bool:
         """Return whether each partition was in a fetch that began after the groups were first seen to be stable."""
-        details = self._details()
-        if self._requests_at_rebalance is None:
-            self._requests_at_rebalance = {name: each["requests"] for name, each in details.items()}
-        fetching = {
-            name
-            for name, each in details.items()
-            if each["last_api"].endswith("FETCH") and each["requests"] > self._requests_at_rebalance.get(name, 0)
-        }
-        connections = client_activity.connections(self._target.get_controls()) or ()
-        return partitions <= set().union(*(each.current for each in connections if each.id in fetching))
+        connections = client_activity.connections(self._target.get_controls())
+        if connections is None:
+            return False
+        if self._fetches_at_rebalance is None:
+            self._fetches_at_rebalance = {each.id: each.fetches for each in connections}
+        fetching = (each for each in connections if each.fetches > self._fetches_at_rebalance.get(each.id, 0))
+        return partitions <= set().union(*(each.current for each in fetching))
 
     def describe(self) -> str:
         """Describe what the program has done instead of reading its topics."""
