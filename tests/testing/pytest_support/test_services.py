@@ -48,7 +48,12 @@ def test_last(greeter, greet):
 
 @pytest.mark.parametrize(
     ("mode", "client"),
-    [("topics", "classic"), *(pytest.param("reset", each, marks=pytest.mark.full) for each in ("classic", "aiokafka"))],
+    [
+        ("records", "classic"),
+        pytest.param("topics", "classic", marks=pytest.mark.full),
+        pytest.param("reset", "classic", marks=pytest.mark.full),
+        pytest.param("reset", "aiokafka", marks=pytest.mark.full),
+    ],
 )
 def test_a_shared_program_is_restarted(tmp_path, mode, client):
     conftest = CONFTEST.replace("classic", client)
