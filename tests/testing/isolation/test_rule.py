@@ -2,11 +2,11 @@
 
 import json
 import re
-from itertools import combinations, product
 from pathlib import Path
 
 import pytest
 
+from tests.helpers.selections import all_cases, each_value, pairwise, parameters
 from tests.testing.pytest_runs import run
 
 CHOICES = {
@@ -18,21 +18,11 @@ CHOICES = {
     "creator": ["client", "fixture", "test"],
 }
 """The creator `client` is whichever client first causes the automatic creation of the topic."""
-CASES = [dict(zip(CHOICES, values, strict=True)) for values in product(*CHOICES.values())]
-
-
-def pairwise(cases):
-    """Select cases until every pair of choices occurs in one of them."""
-    pairs = [set(combinations(case.items(), 2)) for case in cases]
-    missing = set().union(*pairs)
-    while missing:
-        best = max(range(len(cases)), key=lambda index: len(pairs[index] & missing))
-        missing -= pairs[best]
-        yield cases[best]
+CASES = pairwise(all_cases(CHOICES))
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("case", list(pairwise(CASES)), ids=lambda case: "-".join(case.values()))
+@pytest.mark.parametrize("case", parameters(CASES, in_ci=each_value(CASES)))
 def test_a_correct_service_passes_and_a_silent_one_fails(case, tmp_path, monkeypatch):
     monkeypatch.setenv("ISOLATION_CASE", json.dumps(case))
     services, suite = (Path(__file__).with_name(name).read_text() for name in ("services.py", "suite.py"))
