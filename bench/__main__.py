@@ -7,6 +7,7 @@ cluster     start-up, throughput and failover of three brokers
 scale       three brokers with thousands of partitions
 history     restart, failover and CPU time with a long history of offset commits
 suite       duration of a small pytest suite, beside Apache Kafka
+isolation   time per test with a running service, and its growth over a long run
 assertions  CPU time of the test client's waits on a large topic
 overhead    CPU time per request, compared with the bare system calls
 metrics     CPU time that metrics add to a request
@@ -19,7 +20,8 @@ import importlib
 import sys
 
 WITH_COLD_JVM = ("broker", "neighbours", "cluster", "scale")
-BENCHMARKS = (*WITH_COLD_JVM, "workloads", "history", "suite", "assertions", "overhead", "metrics", "crash_test")
+OF_THE_TEST_KIT = ("suite", "isolation", "assertions", "crash_test")
+BENCHMARKS = (*WITH_COLD_JVM, "workloads", "history", "overhead", "metrics", *OF_THE_TEST_KIT)
 COLD_JVM = "Apache Kafka's JVM is cold in this benchmark. `python -m bench workloads` compares with a warm JVM.\n"
 
 

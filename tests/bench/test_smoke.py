@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from bench import __main__ as everything
-from bench import broker, cluster, failover, history, metrics, neighbours, scale, suite, workloads
+from bench import broker, cluster, failover, history, isolation, metrics, neighbours, scale, suite, workloads
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="benchmarks read /proc")
 
@@ -94,6 +94,15 @@ def test_suite_benchmark_fills_every_row_for_both_delays(capsys):
     for column in (3, 4):
         assert len(rows(output, column)) == 5
         assert all(rows(output, column).values())
+
+
+@pytest.mark.full
+def test_isolation_benchmark_fills_every_row(capsys):
+    assert isolation.main(["--rounds", "1", "--tests", "1", "--long-run", "10", "--clients", "confluent-kafka"]) == 0
+    output = capsys.readouterr().out
+    assert len(rows(output)) == 2 + 6
+    assert all(rows(output).values())
+    assert rows(output, column=4)["confluent-kafka with earliest, s per test"]
 
 
 def test_metrics_benchmark_evaluates_its_goal(capsys: pytest.CaptureFixture[str]) -> None:
