@@ -26,10 +26,14 @@ async def remove_records(node: Node, *, offsets: dict[str, Any]) -> list[str]:
     """
     if node.clock_moved is None:
         raise BadRequest(f"node {node.member.node_id} is a controller-only node: send this request to a broker")
-    if not all(isinstance(ends, list) and all(type(end) is int for end in ends) for ends in offsets.values()):
+    if not all(map(_is_list_of_offsets, offsets.values())):
         raise BadRequest('offsets must have a list of offsets for each topic ID, as in {"TOPIC_ID": [3, 0]}')
     broker = cast("Broker", node.member)
     return await maybe_await(broker.time_slicer.result_of(_remove(broker, offsets)))
+
+
+def _is_list_of_offsets(value: object) -> bool:
+    return isinstance(value, list) and all(type(item) is int and item >= 0 for item in value)
 
 
 def _remove(broker: Broker, offsets: dict[str, list[int]]) -> Generator[None, None, list[str]]:
@@ -37,9 +41,10 @@ def _remove(broker: Broker, offsets: dict[str, list[int]]) -> Generator[None, No
     for partition in list(broker.replicas.all()):
         ends = offsets.get(uuid_to_text(partition.topic_id), [])
         end = ends[partition.index] if partition.index < len(ends) else 0
-        if end <= 0 or partition.log.config.compact or partition.topic in INTERNAL_TOPICS:
+        if end == 0 or partition.log.config.compact or partition.topic in INTERNAL_TOPICS:
             continue
-        partition.isolated_offset = end
+        if not partition.is_leader or end <= partition.log.log_end_offset:  # or consumers would skip future records
+            partition.isolated_offset = end
         if partition.is_leader and partition.log_start_offset < end:
             error = partition.log.advance_log_start_offset(end)
             broker.replicas.notify_waiters(partition)

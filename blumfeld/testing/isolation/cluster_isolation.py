@@ -44,10 +44,10 @@ class Isolation:
         self.keeps_schema_ids = False
         self._evictions = Evictions(state)
         self._cleanup = TopicCleanup(cluster, state, loss, self._evictions)
-        self._records = RecordsMode(state.view, self._connect, state.controls, self._restore_service)
+        self._records = RecordsMode(state.view, self._connect, state.controls, self._restore_service, self._evict)
         self.modes: dict[str, Mode] = {
             TOPICS: TopicsMode(self._cleanup, self._evictions, state.view),
-            RESET: ResetMode(self._cleanup, self._evictions, cluster, state, loss, recreate),
+            RESET: ResetMode(self._cleanup, self._evictions, cluster, state, loss, recreate, self._on_reset),
             RECORDS: self._records,
         }
         self._is_shared = False
@@ -98,9 +98,12 @@ class Isolation:
 
     def on_restored(self) -> None:
         """Adapt to a test's own reset or restore of the cluster."""
-        self._evictions.wait_for_consumers(after_reset=True)
         self.state.view.old_topics.clear()
         self.state.view.accept_earlier_timestamps()
+        self._on_reset()
+
+    def _on_reset(self) -> None:
+        self._evictions.wait_for_consumers(after_reset=True)
         if self._records.is_shared:
             self._records.on_restored()
 
@@ -113,6 +116,11 @@ class Isolation:
     def _restore_service(self) -> None:
         if not self.state.is_serving:
             self.start_brokers()
+
+    def _evict(self) -> None:
+        self._evictions.evict_consumers()
+        self._evictions.wait_for_consumers()
+        self._evictions.recreated_topics = set()  # the next test owns them, and keeps its topics
 
     @contextmanager
     def _connect(self) -> Iterator[Connection]:

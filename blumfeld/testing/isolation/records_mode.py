@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from blumfeld.testing.view import TopicKey, View
 
 MAX_LINES: Final = 20
+MAX_SEEDED_STATES: Final = 100_000
 
 
 class RecordsMode(Mode):
@@ -41,6 +42,7 @@ class RecordsMode(Mode):
         connect: Provides a connection for a `with` block.
         controls: Returns the control ports of the brokers. It is None for an external cluster.
         start_brokers: Brings back the brokers that a test has stopped.
+        evict_consumers: Evicts the consumers of the topics that a test in another mode has deleted.
     """
 
     def __init__(
@@ -49,7 +51,9 @@ class RecordsMode(Mode):
         connect: Callable[[], AbstractContextManager[Connection]],
         controls: Callable[[], list[Control]] | None = None,
         start_brokers: Callable[[], None] = lambda: None,
+        evict_consumers: Callable[[], None] = lambda: None,
     ) -> None:
+        self._evict_consumers = evict_consumers
         self._start_brokers = start_brokers
         self.view = view
         self.is_shared = False
@@ -58,6 +62,8 @@ class RecordsMode(Mode):
         self._ends: dict[TopicKey, dict[int, int]] = {}
         self._written: set[tuple[TopicKey, int]] = set()
         self._seeded: set[tuple[TopicKey, int]] = set()
+        self._seeded_starts: dict[tuple[TopicKey, int, int], int] = {}
+        """The view's start for each partition and end offset at which the partition had only seeded records."""
         self._lost_seeds: set[TopicKey] = set()
         self._live_clients: list[str] = []
         self._names_before: dict[object, set[str]] = {}
@@ -72,6 +78,7 @@ class RecordsMode(Mode):
     def prepare(self, test: Circumstances) -> None:
         self.view.hides = True
         self._start_brokers()
+        self._evict_consumers()
         if self._controls is not None:
             self._live_clients = client_activity.remove_departed(self._controls())
         if test.owned_ms is None or not test.follows_test:  # otherwise new records may be this test's
@@ -127,13 +134,34 @@ class RecordsMode(Mode):
         """Count the new records of these topics, or of all topics, as seeded."""
         changed = self._find_changes()
         seeded = {(key, partition) for key, partition in changed if topics is None or key.name in topics}
-        self._seeded |= seeded
         self._written |= changed - seeded
+        self._keep(seeded)
+
+    def _keep(self, partitions: set[tuple[TopicKey, int]]) -> None:
+        self._seeded |= partitions
+        for key, partition in partitions - self._written:
+            if len(self._seeded_starts) < MAX_SEEDED_STATES:
+                start = self.view.starts.get(key, {}).get(partition, 0)
+                self._seeded_starts[key, partition, self._ends[key][partition]] = start
 
     def on_restored(self) -> None:
-        """Show the records that a test has restored from a snapshot."""
-        self._written.clear()
-        self.keep_records()
+        """Show the records that a snapshot has brought back.
+
+        They outlive the test only if they were seeded, or if a fixture with a wider scope has restored them.
+        """
+        changed, self._written = self._find_changes() | self._written, set()
+        for key, partition in changed:
+            end = self._ends[key].get(partition, 0)
+            if (start := self._seeded_starts.get((key, partition, end))) is not None:
+                self.view.starts.setdefault(key, {})[partition] = start
+                self._seeded.add((key, partition))
+                self._lost_seeds.discard(key)
+            elif end == 0:
+                self._seeded.discard((key, partition))
+            elif self._names_before:
+                self._keep({(key, partition)})
+            else:
+                self._written.add((key, partition))
         self._delete_old_records()
 
     def clean_up(self) -> None:

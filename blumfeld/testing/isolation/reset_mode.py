@@ -25,7 +25,12 @@ SNAPSHOT: Final = "pytest-baseline"
 
 
 class ResetMode(TopicsMode):
-    """The mode `reset`. `recreate` restarts the brokers without their data."""
+    """The mode `reset`.
+
+    Args:
+        recreate: Restarts the brokers without their data.
+        on_reset: Is called after each reset.
+    """
 
     def __init__(
         self,
@@ -35,12 +40,14 @@ class ResetMode(TopicsMode):
         state: ClusterState,
         loss: RecordLoss,
         recreate: Callable[[], None],
+        on_reset: Callable[[], None],
     ) -> None:
         super().__init__(cleanup, evictions, state.view)
         self._cluster = cluster
         self._state = state
         self._loss = loss
         self._recreate = recreate
+        self._on_reset = on_reset
 
     def share(self) -> None:
         with suppress(ControlError):  # `_reset` then starts the cluster again
@@ -82,7 +89,7 @@ class ResetMode(TopicsMode):
                     ) from None
                 self._recreate()
                 self.share()
-        self._evictions.wait_for_consumers(after_reset=True)
+        self._on_reset()
 
     def end_test(self, *, is_open_to_all: bool) -> None:
         super().end_test(is_open_to_all=False)  # the reset removes the consumers
