@@ -16,11 +16,12 @@ from blumfeld.checks.events import printable
 from blumfeld.client.consumer.blocked import blocked_records
 from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.errors import RequestFailed
+from blumfeld.env.unpatched import real_time
 from blumfeld.rpc.errors import UnsupportedByPeer
 from blumfeld.testing.helpers.matching.differences import Difference, distance, is_mismatch
 from blumfeld.testing.helpers.notices import AssertionWarning as AssertionWarning
 from blumfeld.testing.helpers.notices import absence_observers, warn
-from blumfeld.testing.helpers.polling import blocked_loop_hint, timed_out
+from blumfeld.testing.helpers.polling import blocked_loop_hint, now_s, timed_out
 from blumfeld.testing.watching import Consuming, Watch
 
 if TYPE_CHECKING:
@@ -30,13 +31,13 @@ if TYPE_CHECKING:
 
 MAX_SHOWN_RECORDS: Final = 10
 MAX_SHOWN_DIFFERENCES: Final = 20
-RECHECKS_PER_POLL: Final = 1000
-"""The average number of old records to which a poll applies user code again, while it watches for an unwanted record.
+RECHECK_SHARE: Final = 0.5
+"""The share of a core that may be spent on applying user code to old records, in a watch for an unwanted record.
 
 More would starve a service in this process.
 """
-RECHECKS_PER_POLL_OF_ARRIVAL: Final = 1
-"""The same while a poll waits for an expected record, where a late recheck cannot let a broken service pass."""
+RECHECK_SHARE_OF_ARRIVAL: Final = 0.2
+"""The same in a wait for an expected record, where a late recheck cannot let a broken service pass."""
 
 
 class Client(Consuming, Protocol):
@@ -64,7 +65,6 @@ class _Search:
 
         The fresh read that confirms a poll reuses them, because a predicate may accept a record only the first time.
         """
-        self._recheck_budget = 0
         self.found: list[Consumed] = []
 
     @property
@@ -75,30 +75,35 @@ class _Search:
     def _missing_topic(self) -> RequestFailed | None:
         return self._watch.missing_topic
 
-    def wait(self, is_done: Callable[[int], bool], timeout_s: float, rechecks_per_poll: int) -> None:
+    def wait(self, is_done: Callable[[int], bool], timeout_s: float, recheck_share: float) -> None:
         """Wait until `is_done` accepts the number of matching records, or until the timeout. A fresh read ends both."""
         __tracebackhide__ = True
+        recheck_at_s = now_s()
 
         def compare() -> bool:
             __tracebackhide__ = True
-            return is_done(self._compare_latest())
+            nonlocal recheck_at_s
+            if self._watch.is_fresh or not self._matcher.has_user_code or now_s() < recheck_at_s:
+                return is_done(self._compare())
+            started_s, cpu_before_s = now_s(), real_time.thread_time()
+            count = self._compare(with_old=True)
+            recheck_at_s = started_s + (real_time.thread_time() - cpu_before_s) / recheck_share
+            return is_done(count)
 
         def check() -> bool:
             __tracebackhide__ = True
-            if self._matcher.has_user_code:
-                self._recheck_budget += rechecks_per_poll
             is_met = self._watch.check(compare)
             self._compared.clear()
             return is_met
 
         self._watch.connection.poll(check, timeout_s, before_last=self._watch.rewind)
 
-    def _compare_latest(self) -> int:
-        """Compare the new records, and the old ones if their results can change. Return the number of all matches."""
+    def _compare(self, *, with_old: bool = False) -> int:
+        """Compare the records of the last read, or all records if `with_old`. Return the number of all matches."""
         __tracebackhide__ = True
         records = self._watch.latest
-        if self._watch.is_fresh or self._recheck_budget >= len(self._records):
-            records, self._recheck_budget = self._records, 0
+        if self._watch.is_fresh or with_old:
+            records = self._records
             self.found, self._undecided = [], []
         if not self._watch.is_fresh:
             for record in records:
@@ -111,7 +116,9 @@ class _Search:
         __tracebackhide__ = True
         found = []
         for record in records:
-            differences = self._compared[record] if record in self._compared else self._matcher.differences(record)
+            # Records from a subclass's `consume` may be unhashable. Those reads are all fresh, and store no results.
+            is_compared = bool(self._compared) and record in self._compared
+            differences = self._compared[record] if is_compared else self._matcher.differences(record)
             if not differences:
                 found.append(record)
             elif not is_mismatch(differences):
@@ -127,7 +134,7 @@ class _Search:
             # This read comes second, so that it sees the records of a transaction that ends in between.
             self._watch.rewind()
             self._watch.read()
-            self._compare_latest()
+            self._compare()
         if len(self.found) != times or (needs_topic and self._missing_topic is not None):
             raise self.failure(times)
         seen = {(record.partition, record.offset) for record in self._records}
@@ -259,9 +266,9 @@ def assert_produced(
     """
     __tracebackhide__ = True  # pytest's traceback should end in the test
     search = _Search(kafka, watch, matcher)
-    search.wait(lambda count: count >= (1 if times is None else times), timeout_s, RECHECKS_PER_POLL_OF_ARRIVAL)
+    search.wait(lambda count: count >= (1 if times is None else times), timeout_s, RECHECK_SHARE_OF_ARRIVAL)
     if quiet_s and len(search.found) == times:
-        search.wait(lambda count: count != times, quiet_s, RECHECKS_PER_POLL)
+        search.wait(lambda count: count != times, quiet_s, RECHECK_SHARE)
     if times is not None:
         search.prove_count(times, needs_topic=False)  # a dead letter topic may be created only on first use
     elif not search.found:
@@ -277,6 +284,6 @@ def assert_not_produced(kafka: Client, watch: Watch, matcher: Matcher, *, timeou
     """
     __tracebackhide__ = True
     search = _Search(kafka, watch, matcher)
-    search.wait(lambda count: count > 0, timeout_s, RECHECKS_PER_POLL)
+    search.wait(lambda count: count > 0, timeout_s, RECHECK_SHARE)
     search.prove_count(0, needs_topic=True)
     search.warn_about_mistakes(has_watched=timeout_s > 0)

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections import Counter
-from contextlib import suppress
-from dataclasses import dataclass, field
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass, field, replace
+from types import SimpleNamespace
 from typing import NamedTuple
 
 import pytest
@@ -34,7 +34,15 @@ def seed():
 
 
 @pytest.fixture
-def client(seed):
+def cpu(monkeypatch):
+    """Replace the clock of CPU time with one that only the test advances."""
+    clock = SimpleNamespace(used_s=100.0, thread_time=lambda: clock.used_s)
+    monkeypatch.setattr(assertions, "real_time", clock)
+    return clock
+
+
+@pytest.fixture
+def client(seed, cpu):
     with simulated_kafka(seed) as kafka:
         yield kafka
 
@@ -237,12 +245,44 @@ def produce_at(client, pause, *values, **options):
     client.between_polls = lambda: client.pauses == pause and client.produce(TOPIC, *values, **options)
 
 
-def test_a_wait_for_a_record_applies_a_predicate_to_one_old_record_per_poll(client):
-    client.produce(TOPIC, "tea", "cake")
-    produce_at(client, 20, "coffee")
-    compared = Counter()
-    client.assert_produced(TOPIC, lambda value: compared.update([value]) or value == b"coffee", timeout=50)
-    assert (client.pauses, compared) == (20, {b"tea": 11, b"cake": 11, b"coffee": 1})
+@pytest.mark.parametrize(
+    ("method", "cost_s", "polls"),
+    [
+        ("assert_produced", 0.125, range(13)),
+        ("assert_produced", 1, [0, 1, 6, 11, 12]),
+        ("assert_not_produced", 0.5, range(13)),
+        ("assert_not_produced", 2, [0, 1, 5, 9, 12]),
+    ],
+)
+def test_rechecks_are_limited_by_their_share_of_cpu_time(client, cpu, method, cost_s, polls):
+    client.produce(TOPIC, "cake", *["tea"] * 400)
+    produce_at(client, 12, "coffee")
+    compared_at = set()
+
+    def is_coffee(value):
+        if value == b"cake":
+            cpu.used_s += cost_s
+            compared_at.add(client.pauses)
+        return value == b"coffee"
+
+    with pytest.raises(AssertionError, match="has one record") if method == "assert_not_produced" else nullcontext():
+        getattr(client, method)(TOPIC, is_coffee, timeout=50)
+    assert sorted(compared_at) == list(polls)
+    assert client.pauses == 12, "a new record is compared at once"
+
+
+@pytest.mark.parametrize("change", [{"headers": [("waiter", b"Ada")]}, {"key": bytearray(b"table 1")}], ids=str)
+def test_a_subclass_may_return_unhashable_records(client, monkeypatch, change):
+    def consume(_, topic, original=client.consume, **options):
+        return [replace(record, **change) for record in original(topic, **options)]
+
+    monkeypatch.setattr(SimulatedKafka, "consume", consume)
+    client.produce(TOPIC, "tea")
+    produce_at(client, 2, "cake")
+    client.assert_produced(TOPIC, lambda value: value == b"cake", times=1, quiet=2, read_committed=True, timeout=5)
+    client.assert_not_produced(TOPIC, "soup", timeout=2)
+    with pytest.raises(AssertionError, match="the closest record"):
+        client.assert_produced(TOPIC, "soup", read_committed=True, timeout=2)
 
 
 def test_a_watch_for_an_unwanted_record_applies_a_predicate_at_every_poll(client):
