@@ -31,6 +31,10 @@ if TYPE_CHECKING:
 
 MAX_SHOWN_RECORDS: Final = 10
 MAX_SHOWN_DIFFERENCES: Final = 20
+_MISSING_TOPIC_FIX: Final = (
+    "If the service creates this topic only when it writes, create it first with kafka.topic, or use "
+    "assert_produced(topic, times=0, quiet=1)"
+)
 RECHECK_SHARE: Final = 0.5
 """The share of a core that may be spent on applying user code to old records, in a watch for an unwanted record.
 
@@ -192,7 +196,9 @@ class _Search:
         """
         is_short = len(self.found) < (1 if times is None else times)
         if self._missing_topic is not None:
-            return (timed_out if is_short else AssertionError)(str(self._missing_topic))
+            if is_short:
+                return timed_out(str(self._missing_topic))
+            return AssertionError(f"{self._missing_topic}\n{_MISSING_TOPIC_FIX}")
         if not is_short and len(self._records) > len(self.found):
             contents = f"the matching records are {self._listing(self.found)}"
         elif self._records:

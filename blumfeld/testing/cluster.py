@@ -191,7 +191,7 @@ class Cluster:
         self._keep_data = keep_data
         self._is_in_memory = directory is None and not has_path
         self._loss = RecordLoss(
-            lambda: connection_of(self.kafka) if self._state.is_serving else None,
+            lambda: connection_of(self.kafka) if self._kit_state.is_serving else None,
             is_in_memory=self._is_in_memory,
             is_enabled=keep_data is None and not has_path,
         )
@@ -223,7 +223,7 @@ class Cluster:
         self._has_started = False
         self._service_client: Kafka | None = None
         """The client that watches the programs of `run`. A test may close `kafka`."""
-        self._state = ClusterState(
+        self._kit_state = ClusterState(
             self.brokers,
             timeout_s,
             is_temporary=data is None,
@@ -231,7 +231,7 @@ class Cluster:
             uses_registry=registry or bool(self._seed and self._seed.schemas),
             logs_requests=requests,
         )
-        self.isolation_steps = Isolation(self, self._state, self._loss, self._recreate)
+        self.isolation_steps = Isolation(self, self._kit_state, self._loss, self._restart_without_data)
 
     @real_files()
     def start(self) -> Cluster:
@@ -287,11 +287,11 @@ class Cluster:
         for broker in self.brokers.values():
             if broker._is_starting:
                 broker.wait_ready()
-        if self._state.uses_registry:
+        if self._kit_state.uses_registry:
             self.start_registry()
         if self._seed is not None and stopped:
             self._apply_seed(self._seed)
-        if self._state.logs_requests and stopped:
+        if self._kit_state.logs_requests and stopped:
             self.clear_requests()
 
     def _set_up_security(
@@ -342,9 +342,9 @@ class Cluster:
     def _connect(self) -> Kafka:
         return Kafka(
             self.bootstrap_servers,
-            timeout_s=self._state.timeout_s,
+            timeout_s=self._kit_state.timeout_s,
             security=self._security(),
-            registry=self._state.own_registry,
+            registry=self._kit_state.own_registry,
         )
 
     @real_files()
@@ -360,7 +360,7 @@ class Cluster:
         Raises:
             StartFailed: If the registry does not become ready.
         """
-        if self._state.registry is None:
+        if self._kit_state.registry is None:
             from blumfeld.launch.processes.console import HOST
             from blumfeld.launch.processes.registry import RegistryProcess
             from blumfeld.node.errors import StartError
@@ -380,18 +380,18 @@ class Cluster:
                     raise StartFailed(str(error)) from None
                 raise
             os.environ.update(loopback_bypass(os.environ))
-            self._registry_process, self._state.registry = (
+            self._registry_process, self._kit_state.registry = (
                 process,
                 SchemaRegistry(process.url, user_info=process.user_info),
             )
-        return self._state.registry
+        return self._kit_state.registry
 
     @property
     def registry(self) -> SchemaRegistry:
         """The client for the cluster's schema registry. Raises RuntimeError if the registry is not started."""
-        if self._state.registry is None:
+        if self._kit_state.registry is None:
             raise RuntimeError("the cluster has no running schema registry: use Cluster(registry=True) and start it")
-        return self._state.registry
+        return self._kit_state.registry
 
     def _security(self) -> dict[str, str]:
         """Return the security settings for the cluster's `kafka` client.
@@ -409,7 +409,7 @@ class Cluster:
 
     def _handle(self, node_id: int) -> BrokerHandle:
         process = BrokerProcess.for_node(self._plan_file, node_id, self._scratch, scratch=self._scratch)
-        owner = _Owner(self._state, self._loss, self.isolation_steps, lambda: self._warn_if_empty(reseeds=False))
+        owner = _Owner(self._kit_state, self._loss, self.isolation_steps, lambda: self._warn_if_empty(reseeds=False))
         return BrokerHandle(node_id, process, lambda: environment_of(self._plan), owner)
 
     @real_files()
@@ -425,7 +425,7 @@ class Cluster:
             return
         keeps_files = bool(self._keep_data) and self._has_started and self._plan.is_temporary
         try:
-            sharing.stop_programs(self._state)
+            sharing.stop_programs(self._kit_state)
             if self._has_started:
                 self._loss.measure()
         finally:
@@ -434,7 +434,7 @@ class Cluster:
     def _close(self, *, keeps_files: bool = False) -> None:
         if self._registry_process is not None:
             self._registry_process.stop()
-            self._registry_process = self._state.registry = None
+            self._registry_process = self._kit_state.registry = None
         if self._kafka is not None:
             self._kafka.close()
             self._kafka = None
@@ -452,7 +452,7 @@ class Cluster:
                 broker.process.request_stop()
         for broker in self.brokers.values():
             broker.process.wait(20.0)
-        self._state.log_starts.clear()
+        self._kit_state.log_starts.clear()
         if self._issuer is not None and self._is_issuing:
             self._issuer.__exit__()
             self._is_issuing = False
@@ -461,7 +461,7 @@ class Cluster:
         elif not (self._remove_kept_data and self._remove_kept_data.alive):
             self._remove_kept_data = weakref.finalize(self, shutil.rmtree, self._scratch, ignore_errors=True)
 
-    def _recreate(self) -> None:
+    def _restart_without_data(self) -> None:
         """Restart the brokers without their data."""
         client, self._kafka = self._kafka, None  # fixtures may hold the client, so it stays open
         process, self._registry_process = self._registry_process, None  # it holds the issued schema IDs
@@ -541,7 +541,7 @@ class Cluster:
     @property
     def bootstrap_servers(self) -> str:
         """The comma-separated `host:port` addresses of all brokers."""
-        return ",".join(f"{b.host}:{b.port}" for b in self._state.started_brokers().values())
+        return ",".join(f"{b.host}:{b.port}" for b in self._kit_state.started_brokers().values())
 
     @property
     @real_files()
@@ -554,13 +554,13 @@ class Cluster:
         """A client for creating topics, producing and consuming records, and waiting for groups."""
         if self._kafka is None:
             self._kafka = self._connect()
-            attach(self._kafka, self, self._state)
+            attach(self._kafka, self, self._kit_state)
         return self._kafka
 
     @property
     def broker(self) -> BrokerHandle:
         """The first broker, which is the only one in a single-broker cluster."""
-        return next(iter(self._state.started_brokers().values()))
+        return next(iter(self._kit_state.started_brokers().values()))
 
     def control(self, node_id: int | None = None) -> Control:
         """Return the client for a broker's control port.
@@ -571,7 +571,7 @@ class Cluster:
         Raises:
             KeyError: If the cluster has no such broker.
         """
-        return (self.broker if node_id is None else self._state.started_brokers()[node_id]).control
+        return (self.broker if node_id is None else self._kit_state.started_brokers()[node_id]).control
 
     @property
     def control_url(self) -> str:
@@ -583,7 +583,7 @@ class Cluster:
             from blumfeld.control.client import ControlError
             from blumfeld.launch.cluster_control.port import ClusterPort
 
-            brokers = list(self._state.started_brokers().values())
+            brokers = list(self._kit_state.started_brokers().values())
             urls = [url for broker in brokers if (url := broker.control.url) is not None]
             if not urls:
                 raise ControlError("the brokers have no control port: start them with blumfeld.control.port=0")
@@ -668,8 +668,8 @@ class Cluster:
         __tracebackhide__ = True
         from blumfeld.testing.services import service
 
-        limit_s = self._state.timeout_s if timeout is None else arguments.seconds("timeout", timeout)
-        target = self._service_target(lambda: self._state.registry)
+        limit_s = self._kit_state.timeout_s if timeout is None else arguments.seconds("timeout", timeout)
+        target = self._service_target(lambda: self._kit_state.registry)
         return service.run(target, command, reads, env, cwd, limit_s, ends_with_owner=False)
 
     def _service_target(self, get_registry: Callable[[], SchemaRegistry | None]) -> Target:
@@ -680,7 +680,9 @@ class Cluster:
             return connection_of(self._service_client)
 
         start_brokers = self.isolation_steps.start_brokers
-        return Target(self.bootstrap_servers, connect, get_registry, self._state, start_brokers, self._describe_ready)
+        return Target(
+            self.bootstrap_servers, connect, get_registry, self._kit_state, start_brokers, self._describe_ready
+        )
 
     def _describe_ready(self) -> Ready:
         """Return what `blumfeld up` would write to its ready file for this cluster."""
@@ -705,8 +707,8 @@ class Cluster:
         Args:
             mode: The isolation mode. `topics` deletes the topics and subjects that were created in the block. Consumers
                 that keep running read those topics from offset 0 in the next block, which first waits for them as
-                `reset` does. `records` removes only the records, so running clients notice nothing. The records from
-                before the first such block stay until a block writes to their partition.
+                `reset` does. `records` removes only the records, so running clients notice nothing. Records that are
+                written outside the blocks stay, unless a block has written to their topic.
 
         Raises:
             ValueError: If the mode is unknown.
@@ -724,9 +726,9 @@ class Cluster:
         """
         from blumfeld.launch.cluster_control.snapshots import reset
 
-        reset(self._state.controls())
+        reset(self._kit_state.controls())
         self.isolation_steps.on_restored()
-        self._state.refresh_registry()
+        self._kit_state.refresh_registry()
 
     def snapshot(self, name: str = "snapshot") -> str:
         """Save a snapshot of the cluster's state, which `restore` can return to later.
@@ -745,7 +747,7 @@ class Cluster:
         """
         from blumfeld.launch.cluster_control.snapshots import save
 
-        save(self._state.controls(), name)
+        save(self._kit_state.controls(), name)
         return name
 
     def restore(self, name: str = "snapshot") -> None:
@@ -762,9 +764,9 @@ class Cluster:
         """
         from blumfeld.launch.cluster_control.snapshots import restore
 
-        restore(self._state.controls(), name)
+        restore(self._kit_state.controls(), name)
         self.isolation_steps.on_restored()
-        self._state.refresh_registry()
+        self._kit_state.refresh_registry()
 
     @property
     def clock(self) -> Clock:
@@ -791,14 +793,14 @@ class Cluster:
         """
         from blumfeld.testing.faults.request_log import list_requests
 
-        self._state.logs_requests = True
+        self._kit_state.logs_requests = True
         return list_requests(self, client_id=client_id, api=api, topic=topic)
 
     def clear_requests(self) -> None:
         """Clear the request log, and start logging requests if logging is not yet active."""
         from blumfeld.testing.faults.request_log import clear_requests
 
-        self._state.logs_requests = True
+        self._kit_state.logs_requests = True
         clear_requests(self)
 
     def cut(self, one: int, other: int, *, one_way: bool = False) -> UndoHandle:

@@ -135,15 +135,13 @@ def _progress(kafka: Kafka, group: Summary) -> str:
             return f"committed {committed} for {missed.topic} only after the test had stopped waiting"
     topics = [] if group.kind == SHARE else sorted(group.topics.intersection(kafka.topics()))
     firsts = {topic: connection_of(kafka).first_offsets(topic) for topic in topics[:MAX_TOPICS]}
-    earlier = sum(max(firsts.get(topic, {}).get(index, 0) - at, 0) for (topic, index), at in group.committed.items())
     uncommitted = [
         f"{topic}-{partition}"
         for topic in firsts
         for partition, end in kafka.offsets(topic).items()
         if end > firsts[topic].get(partition, 0) and (topic, partition) not in group.committed
     ]
-    lag = f"lag {max(group.lag - earlier, 0) if earlier and group.lag else group.lag}"
-    return lag + (f", but no committed offset for {', '.join(uncommitted)}" if uncommitted else "")
+    return f"lag {group.lag}" + (f", but no committed offset for {', '.join(uncommitted)}" if uncommitted else "")
 
 
 def _requests(cluster: Cluster) -> Iterable[str]:

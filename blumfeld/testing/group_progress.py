@@ -8,6 +8,7 @@ such a commit is due.
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
@@ -19,6 +20,7 @@ from blumfeld.testing.helpers.polling import timed_out
 from blumfeld.testing.scope import MissedCommit
 
 if TYPE_CHECKING:
+    from blumfeld.client.groups import Summary
     from blumfeld.testing.connection import Connection
     from blumfeld.testing.helpers.arguments import Seconds
 
@@ -98,6 +100,8 @@ def assert_committed(
     first_offsets = connection.first_offsets(topic)
     progress = waiting.Progress(connection.client, topic, first_offsets)
     first = first_offsets.get(partition, 0)
+    if 0 < end - first <= _count_late_records(connection, topic, {partition: end}):
+        first = end
 
     def is_reached() -> bool:
         offsets.clear()
@@ -164,6 +168,16 @@ def _count_late_records(connection: Connection, topic: str, ends: dict[int, int]
     )
     records = [record for record in records if record.offset < ends.get(record.partition, 0)]
     return len(records) - len(connection.view.without_late(records))
+
+
+def within_test(connection: Connection, group: Summary) -> Summary:
+    """Leave the records of earlier tests out of a group's lag."""
+    lags = dict(group.lags)
+    first_offsets = {topic: connection.first_offsets(topic) for topic in lags}
+    for (topic, partition), position in group.committed.items():
+        if topic in lags:
+            lags[topic] = max(lags[topic] - max(first_offsets[topic].get(partition, 0) - position, 0), 0)
+    return group if lags == group.lags else replace(group, lag=sum(lags.values()), lags=lags)
 
 
 def wait_for_assignment(connection: Connection, group: str, members: int, timeout: Seconds | None) -> None:

@@ -91,10 +91,10 @@ class Kafka:
         self._created: set[str] = set()
         self._produced_to: set[str] = set()
         self._controlled: Cluster | None = None
-        self._is_closed = False
+        self._kit_is_closed = False
         self._connect()
-        self._connection = Connection(self._env, self._cluster, self._run, self._timeout_s)
-        self._connection.checks.append(lambda: check_programs(self.bootstrap_servers))
+        self._kit_connection = Connection(self._env, self._cluster, self._run, self._timeout_s)
+        self._kit_connection.checks.append(lambda: check_programs(self.bootstrap_servers))
 
     @real_files()
     def _connect(self) -> None:
@@ -115,7 +115,7 @@ class Kafka:
 
     def close(self) -> None:
         """Close the connections and stop the client's thread."""
-        self._is_closed = True
+        self._kit_is_closed = True
         self._thread.close()
 
     def with_timeout(self, *, timeout_s: Seconds) -> Kafka:
@@ -128,8 +128,11 @@ class Kafka:
             The new client, which the caller must close.
         """
         client = Kafka(self.bootstrap_servers, timeout_s=timeout_s, security=self._security, registry=self._registry)
-        attach(client, self._controlled, self._connection.cluster)
-        client._connection.scope, client._connection.view = self._connection.scope, self._connection.view
+        attach(client, self._controlled, self._kit_connection.cluster)
+        client._kit_connection.scope, client._kit_connection.view = (
+            self._kit_connection.scope,
+            self._kit_connection.view,
+        )
         return client
 
     @property
@@ -220,9 +223,9 @@ class Kafka:
 
         cluster = self._controlled
         if cluster is not None and cluster.bootstrap_servers == self.bootstrap_servers:  # a project can override it
-            target = cluster._service_target(lambda: self._registry or cluster._state.registry)
+            target = cluster._service_target(lambda: self._registry or cluster._kit_state.registry)
         else:
-            target = Target(self.bootstrap_servers, lambda: self._connection, lambda: self._registry)
+            target = Target(self.bootstrap_servers, lambda: self._kit_connection, lambda: self._registry)
         limit_s = self._timeout_s if timeout is None else arguments.seconds("timeout", timeout)
         return service.run(target, command, reads, env, cwd, limit_s, ends_with_owner=True)
 
@@ -259,7 +262,7 @@ class Kafka:
         try:
             self._run(self._cluster.create_topic(name, 1 if count is None else count, replicas, configs))
         except RequestFailed as error:
-            if error.code != ErrorCode.TOPIC_ALREADY_EXISTS or not self._connection.view.hides:
+            if error.code != ErrorCode.TOPIC_ALREADY_EXISTS or not self._kit_connection.view.hides:
                 raise
             from blumfeld.testing.existing_topic import require_settings
 
@@ -295,7 +298,9 @@ class Kafka:
 
             client = self._require_registry("a seed with schemas")._client
             register_schemas(client, seed.schemas)
-        kept = {topic.name for topic in seed.topics}.intersection(self.topics()) if self._connection.view.hides else ()
+        kept = (
+            {topic.name for topic in seed.topics}.intersection(self.topics()) if self._kit_connection.view.hides else ()
+        )
         empty = [name for name in kept if self.offsets(name) == self.offsets(name, EARLIEST)]
         created = self._run(apply_seed(self._cluster, seed, self._now_ms(), client, refill=empty))
         self._created.update(created)
@@ -307,7 +312,7 @@ class Kafka:
         Raises:
             RequestFailed: If the topic does not exist.
         """
-        self._run(self._connection.with_topic(name, self._cluster.delete_topic(name)))
+        self._run(self._kit_connection.with_topic(name, self._cluster.delete_topic(name)))
         self._created.discard(name)
         self._produced_to.discard(name)
 
@@ -317,7 +322,7 @@ class Kafka:
         The `_schemas` topic is also omitted if the `Cluster` runs its own schema registry.
         """
         found = self._run(self._cluster.metadata())
-        cluster = self._connection.cluster
+        cluster = self._kit_connection.cluster
         hidden = SCHEMAS_TOPIC if cluster and cluster.registry else None
         return sorted(t.name for t in found.topics if not t.is_internal and t.name is not None and t.name != hidden)
 
@@ -327,12 +332,12 @@ class Kafka:
 
     def leaders(self, topic: str) -> dict[int, int]:
         """Return the leader's node ID for each partition of a topic, with -1 for a partition without a leader."""
-        found = self._run(self._connection.with_topic(topic, self._cluster.topic(topic, leading=())))
+        found = self._run(self._kit_connection.with_topic(topic, self._cluster.topic(topic, leading=())))
         return {p.partition_index: p.leader_id for p in found.partitions}
 
     def isr(self, topic: str, partition: int = 0) -> list[int]:
         """Return the sorted node IDs of a partition's in-sync replicas."""
-        found = self._run(self._connection.with_topic(topic, self._cluster.topic(topic, leading=())))
+        found = self._run(self._kit_connection.with_topic(topic, self._cluster.topic(topic, leading=())))
         return sorted(next(p.isr_nodes for p in found.partitions if p.partition_index == partition))
 
     def replicas(self, topic: str, partition: int = 0) -> list[int]:
@@ -341,7 +346,7 @@ class Kafka:
 
         return list(
             self._run(
-                self._connection.with_topic(topic, Leaders(self._cluster).describe(topic, partition))
+                self._kit_connection.with_topic(topic, Leaders(self._cluster).describe(topic, partition))
             ).replica_nodes
         )
 
@@ -359,8 +364,8 @@ class Kafka:
         """
         from blumfeld.client.admin.leaders import Leaders
 
-        self._run(self._connection.with_topic(topic, Leaders(self._cluster).move(topic, partition, to)))
-        self._connection.wait(
+        self._run(self._kit_connection.with_topic(topic, Leaders(self._cluster).move(topic, partition, to)))
+        self._kit_connection.wait(
             lambda: self.leaders(topic)[partition] == to, f"broker {to} leads {topic}-{partition}", None, lambda: ""
         )
 
@@ -380,7 +385,7 @@ class Kafka:
         from blumfeld.client.admin.leaders import UNCLEAN, Leaders
 
         leaders = Leaders(self._cluster)
-        self._run(self._connection.with_topic(topic, leaders.elect(topic, partition, UNCLEAN)))
+        self._run(self._kit_connection.with_topic(topic, leaders.elect(topic, partition, UNCLEAN)))
         return self._run(leaders.epoch_start_offset(topic, partition))
 
     # --- Records ---
@@ -444,8 +449,8 @@ class Kafka:
         if self._registry is not None:
             messages = self._registry._encode_messages(topic, messages)
         encoded = [arguments.to_wire_message(message) for message in messages]
-        self._connection.written_topics.add(topic)
-        self._connection.view.on_producing(message.timestamp for message in encoded)
+        self._kit_connection.written_topics.add(topic)
+        self._kit_connection.view.on_producing(message.timestamp for message in encoded)
         return encoded
 
     async def _produce(
@@ -462,7 +467,7 @@ class Kafka:
         is_accepted = type(own_ms) is int and own_ms <= real_ms + _MAX_AHEAD_MS  # a mock may return anything
         adjusted_ms = adjusted_time_ms(self._controlled) if self._controlled else None
         now_ms = adjusted_ms or (own_ms if is_accepted else real_ms)
-        self._connection.view.on_producing([now_ms])
+        self._kit_connection.view.on_producing([now_ms])
         return now_ms
 
     async def _track_creation(self, topic: str) -> None:
@@ -471,7 +476,7 @@ class Kafka:
         This method checks whether the topic already exists, so call it before the produce request is sent.
         """
         if topic not in self._produced_to:
-            if await self._connection.is_unknown(topic):
+            if await self._kit_connection.is_unknown(topic):
                 self._created.add(topic)
             self._produced_to.add(topic)
 
@@ -492,7 +497,7 @@ class Kafka:
         name = arguments.text("transactional_id", transactional_id or unique_name("transaction"))
         timeout_ms = round(arguments.seconds("timeout", timeout) * 1000)
         producer = TransactionalProducer(self._cluster, name, timeout_ms=timeout_ms)
-        return OpenTransaction(
+        transaction = OpenTransaction(
             producer,
             self._now_ms,
             self._run,
@@ -500,6 +505,8 @@ class Kafka:
             Transactions(self._cluster).wait_until_complete,
             self._to_wire,
         )
+        self._kit_connection.view.on_transaction(transaction.abort)
+        return transaction
 
     def transactions(self) -> list[Transaction]:
         """Return the current or most recent transaction of every transactional ID."""
@@ -570,12 +577,12 @@ class Kafka:
         __tracebackhide__ = True
         partition = None if partition is None else arguments.number("partition", partition)
         offset = None if offset is None else arguments.number("offset", offset)
-        watch = Watch(self._connection, topic, partition, offset, read_committed=read_committed)
+        watch = Watch(self._kit_connection, topic, partition, offset, read_committed=read_committed)
         if count is not None:
             records = self._wait_for_records(topic, watch, arguments.count("count", count), timeout)
         else:
             if timeout is not None:
-                self._connection.poll(lambda: False, arguments.seconds("timeout", timeout))
+                self._kit_connection.poll(lambda: False, arguments.seconds("timeout", timeout))
             watch.read()
             if watch.missing_topic is not None:
                 raise watch.missing_topic
@@ -593,7 +600,7 @@ class Kafka:
 
     def _wait_for_records(self, topic: str, watch: Watch, count: int, timeout: Seconds | None) -> list[Consumed]:
         __tracebackhide__ = True
-        self._connection.wait(
+        self._kit_connection.wait(
             lambda: watch.check(lambda: watch.missing_topic is None and len(watch.records) >= count),
             f"{topic} has {count} record(s)",
             timeout,
@@ -616,7 +623,7 @@ class Kafka:
             RequestFailed: If the topic does not exist.
         """
         timestamp_ms = arguments.timestamp(timestamp)
-        return self._run(self._connection.with_topic(topic, self._connection.offsets(topic, timestamp_ms)))
+        return self._run(self._kit_connection.with_topic(topic, self._kit_connection.offsets(topic, timestamp_ms)))
 
     @overload
     def assert_produced(
@@ -710,7 +717,12 @@ class Kafka:
             quiet_s = max(quiet_s, timeout_s)
         matcher = Matcher(value, key, headers, self._serde, partial=partial, decode=decode)
         found = assert_produced(
-            self, self._watch(topic, read_committed), matcher, times=times, timeout_s=timeout_s, quiet_s=quiet_s
+            self,
+            self._watch_for_assertion(topic, read_committed),
+            matcher,
+            times=times,
+            timeout_s=timeout_s,
+            quiet_s=quiet_s,
         )
         return [decode_record(self._serde, record) for record in found] if decode else found
 
@@ -749,13 +761,13 @@ class Kafka:
 
         timeout_s = arguments.seconds("timeout", timeout)
         matcher = Matcher(value, key, headers, self._serde, partial=partial, decode=decode)
-        assert_not_produced(self, self._watch(topic, read_committed), matcher, timeout_s=timeout_s)
+        assert_not_produced(self, self._watch_for_assertion(topic, read_committed), matcher, timeout_s=timeout_s)
 
-    def _watch(self, topic: str, read_committed: bool) -> Watch:
+    def _watch_for_assertion(self, topic: str, read_committed: bool) -> Watch:
         """Return a watch of the records that `consume` returns, also if a subclass filters or decrypts them."""
         if self.consume == self._original_consume:
-            return Watch(self._connection, topic, read_committed=read_committed)
-        return WatchThroughConsume(self, self._connection, topic, read_committed=read_committed)
+            return Watch(self._kit_connection, topic, read_committed=read_committed)
+        return WatchThroughConsume(self, self._kit_connection, topic, read_committed=read_committed)
 
     # --- Groups ---
 
@@ -780,8 +792,8 @@ class Kafka:
             AssertionError: If the committed offset differs. The message lists the group's committed offsets.
         """
         __tracebackhide__ = True
-        self._connection.check()  # a failed service explains a missing topic
-        return group_progress.assert_committed(self, self._connection, group, topic, offset, partition, timeout)
+        self._kit_connection.check()  # a failed service explains a missing topic
+        return group_progress.assert_committed(self, self._kit_connection, group, topic, offset, partition, timeout)
 
     def assert_consumed(self, group: str, topic: str, *, timeout: Seconds | None = None) -> None:
         """Assert that a group has committed offsets past all records of a topic, waiting if necessary.
@@ -799,12 +811,15 @@ class Kafka:
             RequestFailed: If the topic does not exist.
         """
         __tracebackhide__ = True
-        self._connection.check()  # a failed service explains a missing topic
-        group_progress.assert_consumed(self, self._connection, group, topic, timeout)
+        self._kit_connection.check()  # a failed service explains a missing topic
+        group_progress.assert_consumed(self, self._kit_connection, group, topic, timeout)
 
     def groups(self) -> list[Summary]:
         """Return a summary of every group, with the attributes `group_id`, `state`, `members` and `lag`."""
-        return self._run(Groups(self._cluster).summaries())
+        return [
+            group_progress.within_test(self._kit_connection, each)
+            for each in self._run(Groups(self._cluster).summaries())
+        ]
 
     def committed(self, group: str) -> dict[tuple[str, int], int]:
         """Return a group's committed offsets by (topic, partition)."""
@@ -835,7 +850,7 @@ class Kafka:
                 group's state.
         """
         __tracebackhide__ = True
-        group_progress.wait_for_assignment(self._connection, group, members, timeout)
+        group_progress.wait_for_assignment(self._kit_connection, group, members, timeout)
 
     def wait_until_consumed(self, group: str, topic: str, *, timeout: Seconds | None = None) -> None:
         """Wait until a group has committed offsets past all records that a topic has at the time of the call.
@@ -851,8 +866,8 @@ class Kafka:
             TimeoutError: If the group does not commit the records in time. The message shows the group's progress.
         """
         __tracebackhide__ = True
-        self._connection.check()  # a failed service explains a missing topic
-        group_progress.wait_until_consumed(self, self._connection, group, topic, timeout)
+        self._kit_connection.check()  # a failed service explains a missing topic
+        group_progress.wait_until_consumed(self, self._kit_connection, group, topic, timeout)
 
     def wait_until(
         self, condition: Callable[[], object], what: str = "the condition holds", timeout: Seconds | None = None
@@ -869,7 +884,7 @@ class Kafka:
             TypeError: If `condition` is a coroutine function.
         """
         __tracebackhide__ = True
-        self._connection.wait(condition, what, timeout, lambda: "")
+        self._kit_connection.wait(condition, what, timeout, lambda: "")
 
     def _run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the client's thread and return its result."""
@@ -882,16 +897,16 @@ class Kafka:
 
 def attach(kafka: Kafka, cluster: Cluster | None, state: ClusterState | None) -> None:
     """Make a client belong to a cluster, or to none if its brokers are external."""
-    kafka._controlled, kafka._connection.cluster = cluster, state
+    kafka._controlled, kafka._kit_connection.cluster = cluster, state
     if state is not None:
-        kafka._connection.scope, kafka._connection.view = state.scope, state.view
+        kafka._kit_connection.scope, kafka._kit_connection.view = state.scope, state.view
 
 
 def connection_of(kafka: Kafka) -> Connection:
-    """Return a client's connection. It is no public attribute, because subclasses may use any name."""
-    return kafka._connection
+    """Return a client's connection. The attribute has a prefix, because subclasses use names like `_connection`."""
+    return kafka._kit_connection
 
 
 def is_open(kafka: Kafka) -> bool:
     """Return whether a client has not been closed."""
-    return not kafka._is_closed
+    return not kafka._kit_is_closed

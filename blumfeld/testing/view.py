@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import time
 from bisect import bisect_right
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.client.consumer.consumer import has_append_time
@@ -52,6 +52,7 @@ class View:
         hides: Whether the test uses the mode `records`.
         starts: The end of the old records in each partition that has any.
         old_topics: In the other modes, the topics that hold old records.
+        aborts: The functions that abort the transactions of the test's own clients.
         late: The first late records that the test has tried to read, by their place.
     """
 
@@ -59,6 +60,7 @@ class View:
         self.hides = False
         self.starts: dict[TopicKey, dict[int, int]] = {}
         self.old_topics: set[str] = set()
+        self.aborts: list[Callable[[], None]] = []
         self.late: dict[str, Consumed] = {}
         self._earlier_tests_ms: list[tuple[int, int]] = []
         self._began_ms: int | None = None
@@ -102,6 +104,11 @@ class View:
     def on_producing(self, timestamps: Iterable[int | None]) -> None:
         """Note the timestamps that the test itself produces."""
         self._own_timestamps.update(each for each in timestamps if each is not None and self._is_in_earlier_test(each))
+
+    def on_transaction(self, abort: Callable[[], None]) -> None:
+        """Note a transaction of the test kit. If a test leaves it open, it would block read_committed consumers."""
+        if self.hides and self._running_since_ms is not None:
+            self.aborts.append(abort)
 
     def without_late(self, records: list[Consumed]) -> list[Consumed]:
         """Report the late records, and return the records that the test sees."""

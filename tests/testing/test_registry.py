@@ -196,7 +196,7 @@ SUITE = """
 
     def test_without_the_fixture(kafka):
         assert kafka.registry is None
-        assert kafka._run(kafka._connection.is_unknown("_schemas"))
+        assert kafka._run(kafka._kit_connection.is_unknown("_schemas"))
         ids.clear()
 
     @pytest.mark.kafka(brokers=BROKERS, seed={"schemas": {"seeded": {"schema": '"string"'}}})

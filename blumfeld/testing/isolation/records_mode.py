@@ -106,13 +106,19 @@ class RecordsMode(Mode):
     def isolated(self) -> Iterator[None]:
         """Run all steps around one test, or around a part of one."""
         hides, outer_names = self.view.hides, names.collectors.pop(self, None)
+        outer_aborts, self.view.aborts = self.view.aborts, []
+        if self.is_shared and outer_names is None:  # a class's set-up may have run, or a service may have written late
+            self._start_brokers()
+            changed = self._find_changes()
+            self._written |= {(key, partition) for key, partition in changed if key in self.view.starts}
+            self._keep(changed - self._written)
         self._begin_unprepared_test()
         try:
             yield
         finally:
             self.clean_up()
             self.end_test(is_open_to_all=False)
-            self.view.hides = hides
+            self.view.hides, self.view.aborts = hides, outer_aborts
             if outer_names is not None:
                 names.collectors[self] = outer_names
                 self.begin_test()
@@ -165,6 +171,10 @@ class RecordsMode(Mode):
         self._delete_old_records()
 
     def clean_up(self) -> None:
+        while self.view.aborts:
+            self._start_brokers()
+            with suppress(ClientError, RuntimeError, TimeoutError):  # the producer was fenced, or its client is closed
+                self.view.aborts.pop()()
         if generated := names.collectors.get(self):
             self._start_brokers()
             with self._connect() as connection:

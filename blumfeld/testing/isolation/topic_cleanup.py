@@ -151,7 +151,12 @@ class TopicCleanup:
         """Describe the state that earlier tests have left, and name the topics that hold their records."""
         lines, ends = leaked_state.find_leftovers(self._serving(), self._initial_offsets)
         lasting = self._lasting_offsets
-        return lines, {topic for topic, found in ends.items() if any(found.values()) and found != lasting.get(topic)}
+        emptied = {key.name: starts for key, starts in self._state.view.starts.items()}  # by the mode `records`
+        return lines, {
+            topic
+            for topic, found in ends.items()
+            if found != lasting.get(topic) and any(end > emptied.get(topic, {}).get(at, 0) for at, end in found.items())
+        }
 
     @property
     def read_topics(self) -> set[str]:

@@ -40,6 +40,7 @@ _SHARING_FIXTURES: Final = frozenset(
     for prefix in (short_names.SHORT, short_names.LONG)
     for suffix in ("", "_broker", "_bootstrap_servers", "_clients", "_topic", "_registry")
 )
+_ADDRESS_FIXTURES: Final = ("kafka_bootstrap_servers", "blumfeld_bootstrap_servers")
 _CLEANING_FIXTURES: Final = frozenset({"blumfeld", "blumfeld_registry", "blumfeld_topic"})
 
 
@@ -126,16 +127,20 @@ class SharedClusters:
         external = [self._external] if self._external and self._test.mode == RECORDS else []
         return [*map(self._mode, self._clusters_of(item)), *external]
 
-    def _prepare_external(self, servers: str) -> RecordsMode:
-        """Return the mode `records` for an external cluster, whose view begins at the first call."""
-        if self._external is None:
-            from blumfeld.testing.isolation.records_mode import RecordsMode
-            from blumfeld.testing.kafka import Kafka, connection_of
+    def _prepare_external(self, servers: str, add_cleanup: Callable[[Callable[[], None]], object]) -> None:
+        """Begin the mode `records` for an external cluster. `add_cleanup` schedules its end."""
+        from blumfeld.testing.isolation.records_mode import RecordsMode
+        from blumfeld.testing.kafka import Kafka, connection_of
 
-            kafka = Kafka(servers)
-            self._config.add_cleanup(kafka.close)
-            self._external = RecordsMode(connection_of(kafka).view, lambda: nullcontext(connection_of(kafka)))
-        return self._external
+        def end() -> None:
+            self._external = None
+            kafka.close()
+
+        kafka = Kafka(servers)
+        self._external = RecordsMode(connection_of(kafka).view, lambda: nullcontext(connection_of(kafka)))
+        add_cleanup(end)
+        with _failing_test():
+            self._external.prepare(Circumstances(follows_test=False))
 
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         """Prepare the clusters before pytest's own hook sets up the test's fixtures."""
@@ -169,10 +174,11 @@ class SharedClusters:
             )
             with _failing_test():
                 self._mode(shared).prepare(circumstances)
-        if test.mode == RECORDS and self._config.option.blumfeld != BUILTIN:
-            circumstances = Circumstances(follows_test=self._external is not None, owned_ms=owned_ms)
+        if test.mode == RECORDS and self._external:
             with _failing_test():
-                self._prepare_external(self._config.option.blumfeld).prepare(circumstances)
+                self._external.prepare(Circumstances(follows_test=True, owned_ms=owned_ms))
+        elif test.mode == RECORDS and self._config.option.blumfeld != BUILTIN:
+            self._prepare_external(self._config.option.blumfeld, self._config.add_cleanup)
         for shared in self._used.intersection(self._clusters.values()):
             shared.clear_logs()
 
@@ -238,6 +244,17 @@ class SharedClusters:
                 self.session_broker = outcome.get_result()
                 if fixturedef.scope != "function":
                     self.register("", outcome.get_result(), request)
+        if outcome.excinfo is None and fixturedef.argname in _ADDRESS_FIXTURES and fixturedef.scope == "session":
+            self._note_address(outcome.get_result(), request)
+
+    def _note_address(self, servers: object, request: pytest.FixtureRequest) -> None:
+        """Begin the mode `records` for a project's override of the address, before other fixtures write to it."""
+        is_shared = self.session_broker is not None and servers == self.session_broker.bootstrap_servers
+        if self._test.mode == RECORDS and isinstance(servers, str) and not is_shared and self._external is None:
+            try:
+                self._prepare_external(servers, request.addfinalizer)
+            except pytest.fail.Exception:
+                self._external = None  # only the `kafka` fixture needs that cluster, and it reports the error
 
     @contextmanager
     def using(self, kafka: Kafka, cluster: Cluster | None) -> Iterator[None]:
@@ -248,10 +265,11 @@ class SharedClusters:
         _attach(kafka, cluster)
         # A project can override the client's address with that of another cluster.
         if self._test.mode == RECORDS and (cluster is None or kafka.bootstrap_servers != cluster.bootstrap_servers):
-            external = self._prepare_external(kafka.bootstrap_servers)
-            connection_of(kafka).view = external.view
-            with _failing_test():
-                external.use(kafka, keeps_existing=False)
+            if self._external is None:  # an earlier test in another mode has set up the address
+                self._prepare_external(kafka.bootstrap_servers, self._config.add_cleanup)
+            assert self._external is not None
+            connection_of(kafka).view = self._external.view
+            self._external.begin_test()
             yield
             return
         if cluster is None:

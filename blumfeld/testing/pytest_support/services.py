@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
+from blumfeld.testing.helpers import notices
 from blumfeld.testing.pytest_support import mocks, options
 from blumfeld.testing.pytest_support.shared_broker import BUILTIN, SHARED_BROKER
 from blumfeld.testing.services import sharing
@@ -29,6 +30,12 @@ class Services:
         self._failed_earlier: list[sharing.Shared] = []
         frameworks.append(self)
         config.add_cleanup(partial(frameworks.remove, self))
+        notices.absence_observers.append(self._on_absence)
+        config.add_cleanup(partial(notices.absence_observers.remove, self._on_absence))
+
+    def _on_absence(self, connection: object) -> None:
+        for program in sharing.used_programs():
+            program.note_if_quit()
 
     def variables(self, bootstrap_servers: str, registry: SchemaRegistry | None) -> Mapping[str, str]:
         return self._config.stash[SHARED_BROKER].variables_for(bootstrap_servers, registry)
@@ -71,7 +78,10 @@ class Services:
         """Fail a test that shares a program that had failed before it, even if the test makes no wait."""
         __tracebackhide__ = True
         for program in self._failed_earlier:
-            program.check()
+            try:
+                program.check()
+            except AssertionError as error:  # its traceback would show only pytest's hooks
+                raise pytest.fail.Exception(f"{type(error).__name__}: {error}", pytrace=False) from None
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_teardown(self) -> Generator[None, Any, None]:

@@ -67,7 +67,7 @@ class Program:
         """The processes of the latest start, until their end has been noticed."""
         self._cleanup = ExitStack()
         self._exit_code = 0
-        self._is_exit_expected = False
+        self._is_exit_expected = self._has_quit = False
         self._reading: Reading | None = None
         self._output_start = self._report_start = 0
         self._lock = threading.RLock()  # `kafka.aio` calls from several threads
@@ -122,7 +122,7 @@ class Program:
     def _launch(self) -> None:
         command = self.command
         self.failure, self._output_start = None, self.output.end
-        self.is_closed = self.is_reported = self._is_exit_expected = False
+        self.is_closed = self.is_reported = self._is_exit_expected = self._has_quit = False
         tree = ProcessTree()
         with self._lock, ExitStack() as cleanup:
             directory = cleanup.enter_context(
@@ -188,6 +188,7 @@ class Program:
                 self._clean_up(tree)
                 if self._exit_code and not self._is_exit_expected:
                     self.failure = self._with_last_lines(f"{self.command.name} {self.status()}")
+                self._has_quit = not self._is_exit_expected
 
     def _end(self, timeout_s: float | None) -> None:
         """Send SIGTERM and wait for `timeout_s`, unless that is None. Then kill what is left."""
@@ -229,7 +230,7 @@ class Program:
         if not has_exited:
             problem = f"Timed out after {limit_s:g} s waiting until {self.command.name} exits"
             raise TimeoutError(self._with_last_lines(f"{problem}; {blocked_loop_hint()}".removesuffix("; ")))
-        self.failure = None
+        self.failure, self._has_quit = None, False
         return self.stop(None)
 
     def close(self) -> None:
@@ -265,6 +266,15 @@ class Program:
             if self.is_closed:
                 self._unlist()
             raise ServiceFailed(self.failure)
+
+    def note_if_quit(self) -> None:
+        """Add a note if the program should be reading its topics during a negative assertion, but has ended."""
+        if self._has_quit and self.command.reads and not self.is_closed:
+            note(
+                f"a negative assertion passed after {self.command.name} had {self.status()}, so the program may not "
+                "have processed the test's records. If that exit is intended, call wait() first.",
+                key=f"exit of {self.command.name}",
+            )
 
     def status(self) -> str:
         """Describe the state of the latest start, such as `exited with code 1`."""

@@ -56,6 +56,8 @@ def test_a_late_record_does_not_make_assert_consumed_pass(suite, earlier_ms):
         suite.commit("shop", "orders", 0, 1)
         with pytest.raises(AssertionError, match="the topic is empty for this test"):
             kafka.assert_consumed("shop", "orders", timeout=0)
+        with pytest.raises(AssertionError, match="only a commit past that counts"):
+            kafka.assert_committed("shop", "orders", timeout=0)
 
 
 @pytest.mark.parametrize("mode", ["topics", "reset"])

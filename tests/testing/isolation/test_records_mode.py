@@ -266,3 +266,42 @@ def test_records_that_cannot_be_deleted_are_hidden_with_a_note(suite, monkeypatc
     monkeypatch.undo()
     with suite.test():
         assert suite.raw.consume("orders") == []
+
+
+def test_a_transaction_that_a_test_leaves_open_is_aborted_but_not_that_of_a_wider_fixture(suite):
+    with suite.test(wider_fixture=lambda: suite.kafka.transaction("lasting").produce("menu", "tea")) as kafka:
+        kafka.transaction("forgotten").produce("orders", "old")
+        with kafka.transaction("finished") as transaction:
+            transaction.produce("orders", "old")
+    with suite.test() as kafka:
+        assert [each.name for each in kafka.transactions() if each.is_open] == ["lasting"]
+        kafka.produce("orders", "new")
+        assert values(kafka.consume("orders", read_committed=True)) == ["new"]
+
+
+def test_records_between_two_blocks_stay_unless_a_block_has_written_to_their_topic(suite):
+    with suite.isolation.isolated("records"):
+        suite.kafka.produce("orders", "old")
+    suite.world.pause(1)
+    suite.raw.produce("orders", "late")
+    suite.raw.produce("menu", "tea")
+    for _ in range(2):
+        with suite.isolation.isolated("records"):
+            assert (suite.kafka.consume("orders"), values(suite.kafka.consume("menu"))) == ([], ["tea"])
+
+
+def test_a_groups_lag_omits_the_records_of_earlier_tests(suite):
+    with suite.test() as kafka:
+        kafka.produce("orders", "a", "b", "c")
+        suite.commit("shop", "orders", 0, 1)
+    with suite.test() as kafka:
+        kafka.produce("orders", "d")
+        assert [(group.lag, group.lags) for group in kafka.groups()] == [(1, {"orders": 1})]
+
+
+def test_an_emptied_topic_causes_no_note_in_the_mode_topics(suite):
+    with suite.test() as kafka:
+        kafka.produce("orders", "old")
+    with suite.test(TOPICS) as kafka:
+        assert kafka.consume("orders") == []
+    assert suite.notes == []

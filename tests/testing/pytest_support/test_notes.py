@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from blumfeld.node.ports import free_port
+from blumfeld.testing import Kafka
 from blumfeld.testing.pytest_support.summary import SummarySection
 from blumfeld.testing.pytest_support.unisolated_tests import note_unisolated_tests
 from tests.testing.pytest_runs import run
@@ -198,3 +199,56 @@ def test_records_under_an_external_cluster_are_hidden_but_stay(kafka, kafka_topi
 @pytest.mark.slow
 def test_start_accepts_only_early(tmp_path):
     assert "start: expected early" in run(tmp_path, "-o", "blumfeld_broker=start=soon", code=4)
+
+
+@pytest.mark.slow
+def test_records_covers_an_overridden_address_and_notes_a_service_that_has_quit(tmp_path):
+    own_address = """
+        import pytest
+        from blumfeld.testing import Cluster, Kafka
+
+        @pytest.fixture(scope="session")
+        def kafka_bootstrap_servers():
+            with Cluster() as cluster:
+                yield cluster.bootstrap_servers
+
+        @pytest.fixture
+        def order(kafka_bootstrap_servers):
+            with Kafka(kafka_bootstrap_servers) as client:
+                client.produce("orders", "tea")
+
+        @pytest.mark.parametrize("run", [1, 2])
+        def test_order(order, kafka, run):
+            kafka.assert_produced("orders", times=1)
+    """
+    quitting = """
+        import pytest
+
+        @pytest.mark.kafka(brokers=1)
+        @pytest.mark.parametrize("waits", [True, False])
+        def test_quit(kafka, waits):
+            service = kafka.run("blumfeld consume orders --count 1", reads="orders")
+            kafka.produce("orders", "tea")
+            kafka.wait_until(lambda: "running" not in repr(service))
+            if waits:
+                service.wait()
+            kafka.assert_produced("invoices", times=0)
+    """
+    output = run(tmp_path, *PLAIN, "-o", "kafka_isolation=records", test_address=own_address, test_quit=quitting)
+    assert [note.partition(" passed")[0] for note in notes_of(output) if "exited with code 0" in note] == [
+        "test_quit.py::test_quit[False]: a negative assertion"
+    ]
+
+
+def test_a_subclass_may_use_common_private_names_and_group_waits_survive_a_blocked_control_port(kafka, monkeypatch):
+    class Outbox(Kafka):
+        def __init__(self, servers):
+            super().__init__(servers)
+            self._connection = self._state = self._watch = self._is_closed = None
+
+    with Outbox(kafka.bootstrap_servers) as client, client.transaction() as transaction:
+        transaction.produce("orders", "tea")
+        transaction.commit_offsets("shop", {("orders", 0): 1})
+        client.assert_produced("orders", "tea")
+    monkeypatch.setattr("blumfeld.control.client.http_client", lambda: 1 / 0)
+    kafka.assert_consumed("shop", "orders")
