@@ -124,10 +124,9 @@ SEED ?= 0
 accidents: venv  ## lose or corrupt disks and apply the documented repairs (SEED=7 ARGS="--simulated 'static-*'")
 	$(BIN)/python -m tests.sim.accidents --seed $(SEED) $(ARGS)
 
-COUNT ?= 100
-
-mutants: venv  ## measure which share of random changes to the source fails a test; needs Linux (SEED=7 COUNT=50 ARGS="--only verdict")
-	$(BIN)/python -m tests.mutants --seed $(SEED) --count $(COUNT) --workers $(WORKERS) $(ARGS)
+mutants: venv  ## measure which share of random changes to the source fails a test; needs Linux (SEED=7 COUNT=50, or SINCE=<commit> MINUTES=60)
+	$(BIN)/python -m tests.mutants --seed $(SEED) --workers $(WORKERS) $(addprefix --count ,$(COUNT)) \
+	  $(addprefix --since ,$(SINCE)) $(addprefix --minutes ,$(MINUTES)) $(ARGS)
 
 SECONDS ?= 180
 

@@ -49,6 +49,20 @@ SUBJECTS = {
         ),
         tests=("tests/sim/test_assertions.py", "tests/testing/test_matchers.py", "tests/testing/test_verdicts*.py"),
     ),
+    "isolation": Subject(
+        sources=(
+            "blumfeld/control/endpoints/records.py",
+            "blumfeld/testing/consumer_reads.py",
+            "blumfeld/testing/existing_topic.py",
+            "blumfeld/testing/isolation/*.py",
+            "blumfeld/testing/view.py",
+        ),
+        tests=(
+            "tests/control/endpoints/test_*.py",
+            "tests/testing/isolation/test_*.py",
+            "tests/testing/test_consumer_reads.py",
+        ),
+    ),
     "verdict": Subject(
         sources=("blumfeld/checks/crash/verdict/*.py",),
         tests=("tests/checks/crash/verdict/test_*.py",),

@@ -5,20 +5,27 @@ Results are kept in `build/mutants/` for as long as the mutated packages do not 
 
 import argparse
 import json
+import math
 import random
+import time
 
 from tests.mutants import SUBJECTS
+from tests.mutants.changes import changed_lines
 from tests.mutants.operators import list_mutants
 from tests.mutants.selection import digest, measure, select
 from tests.mutants.workspace import ROOT, Workspace
 
 OUTPUT = ROOT / "build" / "mutants"
+BATCH_SIZE = 20
+"""A time limit ends the run between two batches. Ending inside one would leave out the mutants that take longest."""
 
 
 def parse_options():
     parser = argparse.ArgumentParser(prog="python -m tests.mutants", description=__doc__)
     parser.add_argument("--seed", type=int, default=0)
-    parser.add_argument("--count", type=positive, default=100)
+    parser.add_argument("--count", type=positive, help="the size of the sample; 100, or unlimited with --minutes")
+    parser.add_argument("--minutes", type=positive, help="start no further batch of mutants after this time")
+    parser.add_argument("--since", metavar="COMMIT", help="mutate only the lines that have changed since this commit")
     parser.add_argument("--only", choices=SUBJECTS, action="append", help="mutate only this subject; repeatable")
     parser.add_argument("--workers", type=positive, default=1)
     parser.add_argument("--budget", type=positive, default=10, help="the CPU seconds of tests for each mutant")
@@ -64,13 +71,26 @@ def judge(workspace, mutants, tests, options):
                 raise SystemExit(f"{done.stdout}\nThe tests could not be run.")
 
 
+def list_population(sources, since):
+    population = [mutant for path, source in sources.items() for mutant in list_mutants(path, source)]
+    if since is None:
+        return population
+    changed = changed_lines(ROOT, since)
+    population = [mutant for mutant in population if any((mutant.path, line) in changed for line in mutant.lines)]
+    if not population:
+        raise SystemExit(f"No line that can be mutated has changed since {since}. Name an earlier commit.")
+    return population
+
+
 def main():
     options = parse_options()
+    deadline = time.monotonic() + 60 * (options.minutes or math.inf)
     subjects = [name for name in SUBJECTS if name in (options.only or SUBJECTS)]
     files = sorted(file for name in subjects for pattern in SUBJECTS[name].sources for file in ROOT.glob(pattern))
     sources = {file.relative_to(ROOT).as_posix(): file.read_bytes() for file in files}
-    population = [mutant for path, source in sources.items() for mutant in list_mutants(path, source)]
-    sample = random.Random(options.seed).sample(population, min(options.count, len(population)))
+    population = list_population(sources, options.since)
+    count = options.count or (len(population) if options.minutes else 100)
+    sample = random.Random(options.seed).sample(population, min(count, len(population)))
     descriptions = {mutant: mutant.describe(sources[mutant.path]) for mutant in sample}
 
     state = OUTPUT / digest(b"".join(sources.values()))
@@ -80,18 +100,22 @@ def main():
     for file in results.values():
         if options.retry and file.exists() and not json.loads(file.read_text())["test"]:
             file.unlink()
-    remaining = {mutant: file for mutant, file in results.items() if not file.exists()}
-    print(f"Running the tests on {len(remaining)} mutants", flush=True)
-    judge(workspace, remaining, tests, options)
+    print(f"Running the tests on up to {sum(not file.exists() for file in results.values())} mutants", flush=True)
+    verdicts = {}
+    for start in range(0, len(sample), BATCH_SIZE):
+        batch = sample[start : start + BATCH_SIZE]
+        judge(workspace, {mutant: results[mutant] for mutant in batch if not results[mutant].exists()}, tests, options)
+        verdicts |= {mutant: json.loads(results[mutant].read_text()) for mutant in batch}
+        for mutant in sorted(batch, key=lambda mutant: (verdicts[mutant]["verdict"], descriptions[mutant])):
+            print(f"{verdicts[mutant]['verdict']:9} {descriptions[mutant]}", flush=True)
+        if time.monotonic() >= deadline:
+            break
 
-    verdicts = {mutant: json.loads(file.read_text()) for mutant, file in results.items()}
-    for mutant in sorted(sample, key=lambda mutant: (verdicts[mutant]["verdict"], descriptions[mutant])):
-        print(f"{verdicts[mutant]['verdict']:9} {descriptions[mutant]}", flush=True)
     killers = [verdict["test"] for verdict in verdicts.values() if verdict["test"]]
     # A test that also fails without a mutant, for example on a busy machine, would count as a kill.
     if (known := sorted(tests.keys() & killers)) and (done := workspace.pytest(*known)).returncode:
         raise SystemExit(f"{done.stdout}\nThese tests fail without a mutant. Fix them, and delete {state}.")
-    print(f"Killed {len(killers)} of {len(sample)} mutants, drawn from {len(population)} with seed {options.seed}.")
+    print(f"Killed {len(killers)} of {len(verdicts)} mutants, drawn from {len(population)} with seed {options.seed}.")
 
 
 if __name__ == "__main__":

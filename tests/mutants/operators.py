@@ -36,6 +36,10 @@ class Mutant(NamedTuple):
     statement_line: int | None
     """The first line of the enclosing statement, or None if that statement runs on import."""
 
+    @property
+    def lines(self) -> range:
+        return range(self.start[0], self.end[0] + 1)
+
     def apply(self, source: bytes) -> bytes:
         start, end = self._offsets(source)
         padding = "\n" * (self.end[0] - self.start[0])  # Keeps the numbers of the following lines.
