@@ -1,5 +1,6 @@
 """Run the steps of `Isolation` around tests on a simulated cluster, in the order of the pytest plugin."""
 
+import struct
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
@@ -15,6 +16,7 @@ from blumfeld.control.routes import find_endpoint
 from blumfeld.env.clock import AdjustableClock
 from blumfeld.launch.cluster_control import snapshots
 from blumfeld.node.server import Node
+from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.testing import Kafka
 from blumfeld.testing.helpers import names, notices
@@ -25,10 +27,12 @@ from blumfeld.testing.kafka import attach
 from blumfeld.testing.restarts import RecordLoss
 from tests.helpers.simulated_broker import SimulatedBroker
 from tests.helpers.simulated_kafka import SimulatedKafka
-from tests.helpers.tracked_cluster import SimulatedControl, tracked_cluster
+from tests.helpers.tracked_cluster import JOIN, SimulatedControl, tracked_cluster
 
 STEP_S = 0.01
 """The simulated time between two steps, so that no two of them share a millisecond."""
+NOTIFICATION_WAIT_S = 0.5
+"""How long a broker expects the heartbeat of an evicted member. The real time would only add polls."""
 
 
 @contextmanager
@@ -40,6 +44,7 @@ def simulated_suite(brokers=1):
         for module in ("view", "kafka"):
             patch.setattr(f"blumfeld.testing.{module}.wall_time", lambda: suite.now_ms() / 1000)
         patch.setattr(notices, "note_takers", [lambda text, key: suite.notes.append((key, text))])
+        patch.setattr("blumfeld.control.endpoints.evictions.CLASSIC_WAIT_S", NOTIFICATION_WAIT_S)
         patch.setattr(names, "collectors", {})
         yield suite
 
@@ -92,12 +97,21 @@ class Suite:
         self.state.brokers, self.state.logs_requests = self.brokers, False
         self.kafka, self.raw = (_Client(world.universe, self.bootstrap_servers) for _ in range(2))
         attach(self.kafka, self, self.state)
-        loss = RecordLoss(lambda: None, is_in_memory=False, is_enabled=False)
-        self.isolation = Isolation(self, self.state, loss, lambda: pytest.fail("the reset failed"))
+        self._loss = RecordLoss(lambda: None, is_in_memory=False, is_enabled=True)
+        self.recreate = lambda: pytest.fail("the reset failed")
+        self.isolation = Isolation(self, self.state, self._loss, lambda: self.recreate())
         self._has_tests = False
 
+    def stop(self):
+        """Make the brokers count as stopped until `start`. They keep their data, but `start` warns of its loss."""
+        for broker in self.brokers.values():
+            broker.is_running = False
+
     def start(self):
-        """Do nothing, because the brokers are running."""
+        if not self.state.is_serving:
+            self._loss.warn(reseeds=False)
+        for broker in self.brokers.values():
+            broker.is_running = True
 
     def snapshot(self, name="snapshot"):
         snapshots.save(self.state.controls(), name)
@@ -118,8 +132,12 @@ class Suite:
         return self.world.env.clock.time_ms()
 
     @contextmanager
-    def test(self, mode=RECORDS, *, wider_fixture=None):
-        """Run the block as one test. `wider_fixture` is called as the setup of a fixture that outlives the test."""
+    def test(self, mode=RECORDS, *, wider_fixture=None, fixture=None, keeps_existing=False, is_open_to_all=False):
+        """Run the block as one test.
+
+        `wider_fixture` is called as the setup of a fixture that outlives the test, and `fixture` as that of a
+        function-scoped fixture that comes before `kafka`.
+        """
         steps = self.isolation.modes[mode]
         if self._has_tests:
             steps.prepare(Circumstances(follows_test=True))
@@ -131,27 +149,51 @@ class Suite:
                 wider_fixture()
         self.world.pause(STEP_S)
         steps.begin_test()
-        steps.use(self.kafka, keeps_existing=False)
+        if fixture:
+            fixture()
+        steps.use(self.kafka, keeps_existing=keeps_existing)
         self.world.pause(STEP_S)
         yield self.kafka
         self.world.pause(STEP_S)
         steps.clean_up()
-        steps.end_test(is_open_to_all=False)
+        steps.end_test(is_open_to_all=is_open_to_all)
         self.world.pause(STEP_S)
 
     @contextmanager
     def wider_fixture(self):
-        """Run the block as the setup of a fixture that outlives the tests."""
+        """Run the block as the setup of a fixture that outlives the tests, and yield the owner of its topics."""
         owner = object()
         self.isolation.begin_lasting(owner)
         self.world.pause(STEP_S)
-        yield
+        yield owner
         self.world.pause(STEP_S)
         self.isolation.end_lasting(owner)
 
-    def report(self):
-        """Return the lines that the mode `records` adds to the report of a failed test."""
-        return [line for _, text in self.isolation.modes[RECORDS].explain_failure() for line in text.splitlines()]
+    @contextmanager
+    def period(self):
+        """Yield a list that holds the period of the block afterwards, as `Circumstances` needs it."""
+        periods_ms, start_ms = [], self.now_ms()
+        self.world.pause(STEP_S)
+        yield periods_ms
+        self.world.pause(STEP_S)
+        periods_ms.append((start_ms, self.now_ms()))
+        self.world.pause(STEP_S)
+
+    def report(self, mode=RECORDS):
+        """Return the lines that a mode adds to the report of a failed test."""
+        return [line for _, text in self.isolation.modes[mode].explain_failure() for line in text.splitlines()]
+
+    def subscribe(self, topic="orders", group="shop"):
+        """Join a group as its only member, and return a function that tells whether the member is still in it."""
+        self.raw.committed(group)  # loads the coordinator
+        client, name = self.world.connect(group), struct.pack(">h", len(topic)) + topic.encode()
+        protocols = [{"name": "range", "metadata": struct.pack(">hi", 0, 1) + name + struct.pack(">i", -1)}]
+        joined = client.send(ApiKey.JOIN_GROUP, JOIN | {"group_id": group, "protocols": protocols}, 2)
+        member = {"group_id": group, "member_id": joined.member_id, "generation_id": joined.generation_id}
+        assignment = struct.pack(">hi", 0, 1) + name + struct.pack(">iii", 1, 0, -1)
+        assignments = [{"member_id": joined.member_id, "assignment": assignment}]
+        client.send(ApiKey.SYNC_GROUP, member | {"assignments": assignments}, 2)
+        return lambda: client.send(ApiKey.HEARTBEAT, member, 2).error_code != ErrorCode.UNKNOWN_MEMBER_ID
 
     def send(self, key, fields, *, broker=1, **options):
         """Send a request that must succeed."""
