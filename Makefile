@@ -11,7 +11,7 @@ CONSTRAINTS ?= constraints.txt
 # Without cached bytecode, each of the processes that the tests start would compile its modules again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help constraints docs run test test-system test-interop test-full test-install test-compiled wheel test-containers test-frameworks test-kafka smoke check lint check-platforms accidents bench bench-cluster robustness churn fuzz fuzz-compiled mutants sim clean venv
+.PHONY: help constraints docs run test test-system test-interop test-full test-install test-compiled wheel test-containers test-frameworks test-kafka smoke check lint check-platforms accidents bench bench-cluster robustness churn fuzz fuzz-compiled coverage mutants sim clean venv
 
 venv: $(VENV)/.installed  ## install all extras and the development tools
 
@@ -123,6 +123,13 @@ SEED ?= 0
 
 accidents: venv  ## lose or corrupt disks and apply the documented repairs (SEED=7 ARGS="--simulated 'static-*'")
 	$(BIN)/python -m tests.sim.accidents --seed $(SEED) $(ARGS)
+
+DEPTH ?= 2
+
+coverage: TEST_WORKERS = $(WORKERS)
+coverage: venv  ## report the branch coverage of the quick tests by package (ARGS=tests/storage DEPTH=1)
+	@$(TIER) quick -q --cov=blumfeld --cov-branch --cov-report=json:build/coverage.json $(ARGS)
+	@$(BIN)/python -m tests.branch_coverage build/coverage.json --depth $(DEPTH)
 
 mutants: venv  ## measure which share of random changes to the source fails a test; needs Linux (SEED=7 COUNT=50, or SINCE=<commit> MINUTES=60)
 	$(BIN)/python -m tests.mutants --seed $(SEED) --workers $(WORKERS) $(addprefix --count ,$(COUNT)) \
