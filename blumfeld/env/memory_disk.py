@@ -206,7 +206,7 @@ class MemoryDisk(TreeDisk[MemoryNode]):
     ) -> None:
         super().__init__()
         self.max_bytes = max_bytes
-        self._room_bytes = room_bytes or _UNLIMITED
+        self.room_bytes = room_bytes or _UNLIMITED
         self._used = 0
         self._clock: Clock = clock if clock is not None else SystemClock()
         self._usage_lock = threading.Lock()
@@ -271,4 +271,4 @@ class MemoryDisk(TreeDisk[MemoryNode]):
 
     def total_bytes(self, path: str) -> int:
         del path
-        return self._room_bytes if self.max_bytes is None else self.max_bytes
+        return self.room_bytes if self.max_bytes is None else self.max_bytes

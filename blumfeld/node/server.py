@@ -68,6 +68,7 @@ if TYPE_CHECKING:
     from blumfeld.node.plan import Plan
     from blumfeld.security.authorizer import Authorizer
     from blumfeld.security.client_security import ClientSecurityProvider
+    from blumfeld.storage.directories.memory_bound import Refit
 
 TICK_INTERVAL_S = 0.5
 MIN_IN_SYNC = "min.insync.replicas"
@@ -83,6 +84,7 @@ class Node:
         on_fault: Called with a description of a fatal error.
         env: The I/O environment. Defaults to the real one, with an in-memory disk if no log directory is configured.
         room_bytes: The most that this in-memory disk can hold under the process's limits, if there are any.
+        refit: Raises the memory limit before an append is rejected, if that is possible.
     """
 
     def __init__(
@@ -94,12 +96,14 @@ class Node:
         env: Env | None = None,
         *,
         room_bytes: int | None = None,
+        refit: Refit | None = None,
     ) -> None:
         self._plan = plan
         self._config = config
         self.node_id = node_id
         self.cluster_id = plan.cluster_id
         self._on_fault = on_fault
+        self._refit = refit
         if env is None:
             env = replace(Env.real(), disk=plan.disk) if config.keeps_data else Env.in_memory(room_bytes=room_bytes)
             if config.int("blumfeld.control.port") >= 0:
@@ -195,7 +199,7 @@ class Node:
         format_directory(self._plan, self.node_id, config, env)
         if (metadata_root := separate_metadata_root(config)) is not None:
             self._lock_metadata_root(metadata_root)
-        self._logs = LogManager(config, env.disk, env.clock, env.entropy, threads=env.threads)
+        self._logs = LogManager(config, env.disk, env.clock, env.entropy, threads=env.threads, refit=self._refit)
         self._shutdown_actions.append(self._close_logs)
         self._loading = lambda: describe_logs(self._logs)
         self._logs.open(self.cluster_id, self.node_id)

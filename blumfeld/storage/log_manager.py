@@ -26,7 +26,7 @@ from blumfeld.storage.directories.damaged_logs import DamagedLogs
 from blumfeld.storage.directories.log_directory import full_disk_advice
 from blumfeld.storage.directories.log_loader import deleted_name, load_directory, mark_missing_logs
 from blumfeld.storage.directories.managed_log_directory import ManagedLogDirectory
-from blumfeld.storage.directories.memory_bound import MemoryBound
+from blumfeld.storage.directories.memory_bound import MemoryBound, Refit
 from blumfeld.storage.directories.placement import Placement
 from blumfeld.storage.directories.quarantine import Quarantine
 from blumfeld.storage.directories.stored_logs import StoredLog
@@ -67,6 +67,7 @@ class LogManager:
         *,
         executor: Executor | None = None,
         threads: Threads | None = None,
+        refit: Refit | None = None,
     ) -> None:
         """Initialize the manager. `executor` runs flushes and deletions; the default is a pool from `threads`."""
         self._config = config
@@ -76,7 +77,7 @@ class LogManager:
         self._threads = threads if threads is not None else RealThreads()
         self._own_executor = executor is None
         self._executor = executor if executor is not None else self._threads.pool(_THREADS, "storage")
-        self._memory = _memory_bound(config, disk)
+        self._memory = _memory_bound(config, disk, refit)
         self._logs: dict[TopicPartition, Log] = {}
         self._futures: FutureLogs | None = None
         self.log_configs = LogConfigCache(config)
@@ -534,7 +535,7 @@ def _fix_for(disk: Disk, path: str, error: OSError) -> str:
     )
 
 
-def _memory_bound(config: Config, disk: Disk) -> MemoryBound | None:
+def _memory_bound(config: Config, disk: Disk, refit: Refit | None) -> MemoryBound | None:
     """Return the memory limit of an in-memory disk.
 
     Return None if the disk is a real one or the limit is disabled.
@@ -545,7 +546,7 @@ def _memory_bound(config: Config, disk: Disk) -> MemoryBound | None:
     from blumfeld.env.memory_disk import MemoryDisk
 
     assert isinstance(disk, MemoryDisk)
-    return MemoryBound(max_bytes, lambda: disk.used_bytes)
+    return MemoryBound(max_bytes, lambda: disk.used_bytes, None if refit is None else lambda limit: refit(disk, limit))
 
 
 __all__ = ["METADATA_TOPIC", "LogManager"]

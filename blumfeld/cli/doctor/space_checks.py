@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
 
 _LIMIT: Final = "blumfeld.memory.max.bytes"
+_DEFAULT_LIMIT_BYTES: Final = 1 << 30
+"""The size to which a limit that was lowered at startup can rise again. The property keeps its value from the start."""
 _WARNING_RATIO: Final = 0.1
 """The share of free memory below which a broker gets a warning."""
 
@@ -43,7 +45,8 @@ async def _check_broker(cluster: ClusterClient, broker: int, options: str) -> Pr
     configs = {entry.name: entry.value for entry in entries}
     fullest = min(scarce, key=lambda each: each.usable_bytes)
     purge = f"`blumfeld topics purge TOPIC {options}`"
-    if configs.get(_LIMIT) != str(fullest.total_bytes) or configs.get("log.dirs"):
+    limit = int(configs.get(_LIMIT) or -1)
+    if not 0 <= limit <= fullest.total_bytes <= max(limit, _DEFAULT_LIMIT_BYTES) or configs.get("log.dirs"):
         found = f"the disk of broker {broker} is full: {fullest.log_dir}"
         fix = f"enlarge the disk or free space on it, for example with {purge}"
         return None if fullest.usable_bytes else Problem("space", found, fix)

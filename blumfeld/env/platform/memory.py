@@ -2,7 +2,8 @@
 
 The rlimits on the address space and on the data segment count every byte that is mapped, even if it is never used. No
 other rlimit restricts anonymous memory. A cgroup counts resident pages, of all its processes together. Its page cache
-is ignored here, because the kernel reclaims it. A file that is missing or malformed means that there is no such limit.
+is ignored here, because the kernel reclaims it. So is `memory.high`, above which the kernel only slows processes down.
+A file that is missing or malformed means that there is no such limit.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-_CGROUP_LIMITS: Final = ("memory.max", "memory.high", "memory.limit_in_bytes")
+_CGROUP_LIMITS: Final = ("memory.max", "memory.limit_in_bytes")
 _UNLIMITED_BYTES: Final = 1 << 60
 """The size from which a limit counts as absent. cgroup v1 has no other way to state that."""
 
@@ -26,7 +27,9 @@ class Room(NamedTuple):
 
 def rlimit_rooms(root: str = "") -> Iterator[Room]:
     """Yield the room under each rlimit that is set. `root` is the directory that contains `proc`."""
-    if sys.platform != "win32":
+    if sys.platform == "win32":
+        yield from ()
+    else:
         import resource
 
         for name, usage in (("RLIMIT_AS", "VmSize:"), ("RLIMIT_DATA", "VmData:")):

@@ -21,11 +21,12 @@ from typing import TYPE_CHECKING, Any
 from blumfeld import __version__
 from blumfeld.config import rules, unsupported
 from blumfeld.config.kafka_config import PLAN, Layer
+from blumfeld.env.clock import SystemClock
 from blumfeld.env.platform import system
 from blumfeld.launch.healthcheck import READY_MESSAGE
 from blumfeld.launch.node_process import interpreter
 from blumfeld.launch.node_process.log_limit import LogRateLimiter
-from blumfeld.launch.node_process.memory_limit import bound_memory, find_room
+from blumfeld.launch.node_process.memory_limit import LimitRefitter, bound_memory, find_room
 from blumfeld.launch.node_process.open_files import bound_open_files, raise_open_files
 from blumfeld.launch.node_process.slow_start import report_progress
 from blumfeld.launch.services import IN_MEMORY, Services, print_banner
@@ -83,6 +84,7 @@ async def _serve(
     from blumfeld.node.server import Node
 
     config, saved, room_bytes = resolved.config, resolved.saved, None
+    refitter = LimitRefitter(config, len(resolved.plan.nodes), SystemClock())
     if not config.keeps_data:  # after the imports, whose memory counts
         config, room_bytes = bound_memory(config, find_room(len(resolved.plan.nodes)))
     if stop_with_stdin and len(resolved.plan.nodes) > 1 and not config.is_given(REGISTRATION_TIMEOUT):
@@ -96,7 +98,7 @@ async def _serve(
         stopping.set()
 
     install_shutdown_handlers(stopping, stop_with_stdin)
-    node = Node(resolved.plan, resolved.node_id, config, on_fault, room_bytes=room_bytes)
+    node = Node(resolved.plan, resolved.node_id, config, on_fault, room_bytes=room_bytes, refit=refitter.refit)
     try:
         with report_progress(node.describe_loading, started):
             is_up = await start_node(node, stopping)

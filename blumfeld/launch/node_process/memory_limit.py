@@ -4,12 +4,16 @@ A broker without a data directory loses all its data when it runs out of memory,
 The room under the tightest limit is divided as follows:
 - Up to `_WORKING_BYTES` are left for requests, responses and the broker's other state.
 - The files get four fifths of the rest, because an in-memory file allocates up to a quarter more than it holds.
-- Producers get five sixths of that. The coordinators, the metadata log and the copies of compaction need the remainder.
+- Producers get six sevenths of that. Coordinators, the metadata log and the copies of compaction need the remainder.
+
+The first measurement may be too low: other processes leave the cgroup, and most files allocate less than their worst
+case. A lowered limit is therefore fitted again before an append is rejected. It only rises, and at most to the default.
 """
 
 from __future__ import annotations
 
 import logging
+import math
 import threading
 from typing import TYPE_CHECKING, Final
 
@@ -19,6 +23,8 @@ from blumfeld.env.platform.memory import Room, cgroup_rooms, rlimit_rooms
 
 if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
+    from blumfeld.env.clock import Clock
+    from blumfeld.env.memory_disk import MemoryDisk
 
 _log = logging.getLogger("blumfeld")
 
@@ -31,6 +37,7 @@ _AMPLE_BYTES: Final = 8 << 30
 _STACK_BYTES: Final = 1 << 20
 _ALL_STACKS_BYTES: Final = 48 << 20
 """The stacks of the threads that start later: about 16 of Python's, and libuv's four, which have 8 MiB each."""
+_REFIT_INTERVAL_S: Final = 1.0
 
 
 def find_room(nodes: int) -> Room | None:
@@ -53,9 +60,7 @@ def bound_memory(config: Config, room: Room | None) -> tuple[Config, int | None]
     """
     if room is None:
         return config, None
-    working_bytes = min(_WORKING_BYTES, room.size_bytes // 2)
-    file_bytes = max((room.size_bytes - working_bytes) * 4 // 5, _MIN_FILE_BYTES)
-    fitting, wanted = file_bytes * 5 // 6, config.int(_OPTION)
+    (file_bytes, fitting), wanted = _divide(room, used_bytes=0), config.int(_OPTION)
     if 0 <= wanted <= fitting:
         return config, file_bytes
     if config.is_given(_OPTION):
@@ -68,3 +73,34 @@ def bound_memory(config: Config, room: Room | None) -> tuple[Config, int | None]
     message = "Lowered %s to %d (%d MiB) because of the %s. To store more, start the broker with --data DIR"
     _log.warning(message, _OPTION, fitting, fitting >> 20, room.limit)
     return config.with_layer(Layer(f"the {room.limit}", {_OPTION: str(fitting)})), file_bytes
+
+
+def _divide(room: Room, used_bytes: int) -> tuple[int, int]:
+    """Return the bytes that all files may have and the producers' part, if the files already hold `used_bytes`."""
+    working_bytes = min(_WORKING_BYTES, (used_bytes + room.size_bytes) // 2)
+    file_bytes = max(used_bytes + (room.size_bytes - working_bytes) * 4 // 5, _MIN_FILE_BYTES)
+    return file_bytes, file_bytes * 6 // 7
+
+
+class LimitRefitter:
+    """Raises a lowered limit towards its value in `config`, the configuration from before `bound_memory`."""
+
+    def __init__(self, config: Config, nodes: int, clock: Clock) -> None:
+        self._wanted = config.int(_OPTION)
+        self._nodes = nodes
+        self._clock = clock
+        self._measured_at_s = -math.inf
+
+    def refit(self, disk: MemoryDisk, limit: int) -> int:
+        """Return the new value of `limit`, and enlarge `disk` to match. This measures at most once a second."""
+        if limit >= self._wanted or self._clock.monotonic() < self._measured_at_s + _REFIT_INTERVAL_S:
+            return limit
+        self._measured_at_s = self._clock.monotonic()
+        # No room is kept for stacks, because the large ones exist by now.
+        room = min([*rlimit_rooms(), *cgroup_rooms(self._nodes)], default=Room(_AMPLE_BYTES, "no limit"))
+        file_bytes, fitting = _divide(room, disk.used_bytes)
+        if fitting <= limit:
+            return limit
+        disk.room_bytes, limit = file_bytes, min(fitting, self._wanted)
+        _log.info("Raised %s to %d (%d MiB), because more memory is free", _OPTION, limit, limit >> 20)
+        return limit

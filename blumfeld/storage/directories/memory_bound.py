@@ -11,7 +11,13 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from typing import Final
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+if TYPE_CHECKING:
+    from blumfeld.env.memory_disk import MemoryDisk
+
+Refit: TypeAlias = Callable[["MemoryDisk", int], int]
+"""A function that takes a disk and its current limit, and returns a higher limit if more memory has become free."""
 
 _logger = logging.getLogger("blumfeld.storage.memory_bound")
 
@@ -28,11 +34,17 @@ The warning can be logged again once usage has fallen below this fraction.
 
 
 class MemoryBound:
-    """A limit of `max_bytes` on the memory usage that `used_bytes()` reports."""
+    """A limit of `max_bytes` on the memory usage that `used_bytes()` reports.
 
-    def __init__(self, max_bytes: int, used_bytes: Callable[[], int]) -> None:
+    `refit` is called with the limit before an append is rejected, and returns the limit that applies from then on.
+    """
+
+    def __init__(
+        self, max_bytes: int, used_bytes: Callable[[], int], refit: Callable[[int], int] | None = None
+    ) -> None:
         self.max_bytes = max_bytes
         self._used_bytes = used_bytes
+        self._refit = refit
         self._warned = False
         self._rejected_bytes = 0
         """The size of the latest append by a producer if it was rejected, and 0 otherwise."""
@@ -49,6 +61,8 @@ class MemoryBound:
         If `reserve` is true, the append may also use the extra memory that is reserved for coordinators.
         """
         used = self._used_bytes()
+        if used + size > self.max_bytes and self._refit is not None:
+            self.max_bytes = self._refit(self.max_bytes)
         fits = used + size <= self.max_bytes
         if not reserve and size <= self.max_bytes:  # no purge would help a larger append
             self._rejected_bytes = 0 if fits else size
