@@ -19,5 +19,5 @@ def missing_dependency(format_name: str) -> MissingDependencyError:
     """Create the `MissingDependencyError` that tells the user which libraries to install."""
     return MissingDependencyError(
         f"{format_name} support requires additional packages. Install them with:"
-        " pip install 'googleapis-common-protos>=1.56.4' 'jsonschema>=4.19.2' 'protobuf>=4.25'"
+        " pip install 'googleapis-common-protos>=1.56.4' 'jsonschema>=4.18' 'protobuf>=4.25'"
     )

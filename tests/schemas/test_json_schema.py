@@ -292,7 +292,10 @@ def mutate(rng: random.Random, schema: dict[str, Any], modern: bool) -> None:
 
 
 @pytest.mark.parametrize("seeds", [range(150), pytest.param(range(150, 3000), marks=pytest.mark.full)])
-def test_a_compatible_reader_accepts_every_written_value(seeds: range) -> None:
+def test_a_compatible_reader_accepts_every_written_value(seeds: range, monkeypatch: pytest.MonkeyPatch) -> None:
+    # jsonschema 4.18 sorts extra items for its message, which fails if they have several types.
+    for check in (Draft7Validator.VALIDATORS["additionalItems"], Draft202012Validator.VALIDATORS["unevaluatedItems"]):
+        monkeypatch.setitem(check.__globals__, "extras_msg", lambda _: ("", ""))
     checked = rejected = 0
     for seed in seeds:
         rng, modern = random.Random(seed), seed % 2 == 0

@@ -161,3 +161,23 @@ def test_a_reference_name_is_a_relative_uri(root, name, target):
 def test_the_registry_and_the_codec_resolve_a_ref_alike(schema):
     check(schema, ["a"], [1])
     assert parse("JSON", json.dumps({"items": STRING})).incompatibilities(parse("JSON", json.dumps(schema))) == []
+
+
+@pytest.mark.parametrize("extras", [[1, "a"], [{}, {"a": 1}], [None, 1.5]], ids=str)
+@pytest.mark.parametrize(
+    "schema",
+    [
+        {"items": [STRING], "additionalItems": False},
+        {"$schema": "https://json-schema.org/draft/2019-09/schema", "items": [STRING], "unevaluatedItems": False},
+        {**DRAFT_2020, "prefixItems": [STRING], "unevaluatedItems": STRING},
+        {**DRAFT_2020, "prefixItems": [STRING], "items": False},
+    ],
+    ids=str,
+)
+def test_extra_items_need_not_be_sortable(monkeypatch, schema, extras):
+    message = jsonschema._utils.extras_msg
+    for name in {"_utils", "_keywords"} & vars(jsonschema).keys():  # Newer versions then sort the items as 4.18 does.
+        monkeypatch.setattr(f"jsonschema.{name}.extras_msg", lambda items: message(sorted(items)))
+    check(schema, ["a"], ["a", *extras])
+    dialect = {key: value for key, value in schema.items() if key == "$schema"}
+    check({**dialect, "not": schema}, ["a", *extras], ["a"])

@@ -8,10 +8,10 @@ under private URIs, which a copy of the schema names in every subschema. Other u
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from decimal import Decimal
-from functools import cache
+from functools import cache, partial
 from typing import Any, Final
 from urllib.parse import urljoin
 
@@ -147,6 +147,16 @@ def _pattern(validator: Any, pattern: str, value: Any, _: Any) -> Iterator[Valid
         yield ValidationError(f"{value!r} does not match {pattern!r}")
 
 
+def _extra_items(check: Callable[..., Any], validator: Any, rule: Any, value: Any, schema: Any) -> Iterator[Any]:
+    """Apply a keyword for extra items. jsonschema before 4.19.2 sorts them for its message, which can fail."""
+    try:
+        yield from check(validator, rule, value, schema) or ()
+    except TypeError as error:
+        if "'<' not supported" not in str(error):
+            raise
+        yield ValidationError(f"{value!r} has items that are not allowed")
+
+
 def _is_integer(_: Any, value: Any) -> bool:
     return (
         numbers.is_integer(value) if isinstance(value, Decimal) else isinstance(value, int) and type(value) is not bool
@@ -156,9 +166,12 @@ def _is_integer(_: Any, value: Any) -> bool:
 @cache
 def _validator_class(draft: int) -> Any:
     standard = _DRAFTS[draft][0]
+    keywords = {**standard.VALIDATORS, "multipleOf": _multiple_of, "pattern": _pattern}
+    for name in keywords.keys() & {"additionalItems", "unevaluatedItems"}:
+        keywords[name] = partial(_extra_items, keywords[name])
     adapted: Any = validators.create(
         standard.META_SCHEMA,
-        {**standard.VALIDATORS, "multipleOf": _multiple_of, "pattern": _pattern},
+        keywords,
         # In draft 4, a number with a fraction or an exponent is never an integer.
         type_checker=standard.TYPE_CHECKER if draft == 4 else standard.TYPE_CHECKER.redefine("integer", _is_integer),
         id_of=standard.ID_OF,
