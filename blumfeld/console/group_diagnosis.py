@@ -130,8 +130,8 @@ async def _transactions(visit: Visit, blocked: list[PartitionLag]) -> list[Diagn
         found, names = await visit.cached(
             ("held", *((partition.topic, partition.partition) for partition in blocked[:MAX_LISTED])), load
         )
-    except CLUSTER_ERRORS:
-        return []
+    except CLUSTER_ERRORS as error:
+        return [Diagnosis(f"An open transaction blocks consumers with read_committed. Failed to look it up: {error}")]
     diagnoses = []
     for partition in blocked[:MAX_LISTED]:
         here = [

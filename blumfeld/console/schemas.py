@@ -93,7 +93,8 @@ class Decoder:
         """
         self._missing: dict[int | str, None] = {}
         self._unknown_ids = 0
-        self._failure = ""
+        self.failure = ""
+        """The error of the registry, once a request to it has failed."""
 
     def __bool__(self) -> bool:
         return bool(self._readers) or self._serde is not None
@@ -131,14 +132,14 @@ class Decoder:
             try:
                 self._fetched[schema_id] = self._serde.load(schema_id) or ""
             except RegistryError as error:
-                self._failure = str(error)
+                self.failure = str(error)
             except ValueError as error:
                 self._fetched[schema_id] = str(error)
             self._unknown_ids += self._fetched.get(schema_id) == ""
-        return bool(self._failure) or any(map(self._fetched.get, schema_ids))
+        return bool(self.failure) or any(map(self._fetched.get, schema_ids))
 
     def _can_fetch(self) -> bool:
-        return not self._failure and self._unknown_ids < MAX_UNKNOWN_IDS and len(self._fetched) < MAX_CACHED_SCHEMAS
+        return not self.failure and self._unknown_ids < MAX_UNKNOWN_IDS and len(self._fetched) < MAX_CACHED_SCHEMAS
 
     def _attempts(self, part: str, data: bytes, frame: Frame | None) -> Iterator[DecodeResult]:
         if frame is not None:
@@ -173,7 +174,7 @@ class Decoder:
                 return DecodeResult("", problem=str(error))
         if frame.schema_id not in self._fetched and self._can_fetch() and len(self._missing) < MAX_CACHED_SCHEMAS:
             self._missing[frame.schema_id] = None
-        return DecodeResult("", problem=loaded or self._failure) if loaded or self._failure else None
+        return DecodeResult("", problem=loaded or self.failure) if loaded or self.failure else None
 
 
 @contextmanager

@@ -8,7 +8,7 @@ page shows more.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -16,6 +16,7 @@ from blumfeld.client.consumer.consumer import LATEST, Consumed
 from blumfeld.client.consumer.filters import Content, Field, Filter
 from blumfeld.client.consumer.ranges import format_ranges, interleave
 from blumfeld.client.consumer.scan import Extent, Scan, Scanned, ScanPage, Topic, describe_topic, positions_at
+from blumfeld.client.consumer.searchable import parsed
 from blumfeld.client.consumer.transaction_outcomes import Outcome
 from blumfeld.client.dead_letter_source import SHARE_GROUP, Source, readable_header, source_of
 from blumfeld.client.errors import no_such_partition
@@ -52,6 +53,9 @@ MAX_SHOWN_CHARS: Final = 2000
 """The maximum number of characters of a key or value that the result list shows."""
 MAX_HEADERS: Final = 50
 MAX_PARTITIONS: Final = 300
+NO_SCHEMA: Final = (
+    "Their schema is unknown, or they exceed 1 MiB. To decode them, the console needs --registry or a schema."
+)
 START_MODES: Final = {
     "newest": "newest",
     "live": "live tail",
@@ -227,6 +231,16 @@ class DecodedContent(Content):
         return to_searchable(found.value)
 
 
+def _why_undecoded(record: Record, decoded: Mapping[str, DecodeResult | None]) -> str:
+    """Return why a filter sees only the encoded bytes of a key or value, or an empty string if it can read both."""
+    for part, data in (("key", record.key), ("value", record.value)):
+        found = decoded.get(part)
+        is_encoded = read_frame(data, part, record.headers) if found is None else found.problem
+        if is_encoded and not isinstance(parsed(data), dict | list):
+            return NO_SCHEMA if found is None else found.problem
+    return ""
+
+
 class Row(NamedTuple):
     """A record prepared for display."""
 
@@ -319,27 +333,33 @@ def size_of(record: Consumed) -> int:
     return len(record.key or b"") + len(record.value or b"") + headers
 
 
-class Matcher(NamedTuple):
-    """The callbacks with which a `Scan` filters records.
+class Matcher:
+    """The callbacks with which a `Scan` filters records. The filter sees decoded content, if there is any.
 
-    `is_wanted` tests a record, and is None if every record matches. `may_match` returns False if the raw bytes of a
-    record batch cannot contain a match, and is None if the filter has no such test.
+    Attributes:
+        callbacks: The arguments `is_wanted` and `may_match` of `Scan`.
+        problem: Why the first undecodable record was searched as raw bytes, or an empty string.
     """
 
-    is_wanted: Callable[[Record], bool] | None = None
-    may_match: Callable[[bytes], bool] | None = None
+    def __init__(self, search: Filter, decoder: Decoder, topic: str) -> None:
+        self._search, self._decoder, self._topic = search, decoder, topic
+        self._decodes = bool(decoder) or topic in INTERNAL_TOPICS
+        self._has_seen_record = False
+        self.callbacks = (
+            self._is_wanted if search else None,
+            self._may_match if search and not self._decodes else None,
+        )
+        self.problem = ""
 
+    def _is_wanted(self, record: Record) -> bool:
+        self._has_seen_record = True
+        content = DecodedContent(self._topic, record, self._decoder) if self._decodes else None
+        self.problem = self.problem or _why_undecoded(record, {} if content is None else content.decoded)
+        return self._search.matches(Content(record) if content is None else content)
 
-def build_matcher(search: Filter, decoder: Decoder, topic: str) -> Matcher:
-    """Return the callbacks that a `Scan` uses to test records against a search filter.
-
-    If the topic has a schema or is an internal topic, the filter is applied to the decoded content.
-    """
-    if not search:
-        return Matcher()
-    if decoder or topic in INTERNAL_TOPICS:
-        return Matcher(lambda record: search.matches(DecodedContent(topic, record, decoder)))
-    return Matcher(lambda record: search.matches(Content(record)), search.may_match)
+    def _may_match(self, payload: bytes) -> bool:
+        # The first batch is never skipped, so that a topic whose records need a schema is noticed.
+        return not self._has_seen_record or self._search.may_match(payload)
 
 
 # --- Result pages ---
@@ -378,7 +398,6 @@ async def run_search(visit: Visit, search: Search) -> Result:
     `NodeConnectionError` or ValueError.
     """
     decoder = await visit.console.schemas.decoder(search.topic)
-    matcher = build_matcher(search.filter, decoder, search.topic)
     if search.start_mode == "live" and search.on and "wait" in search.query:
         await _wait_for_records(visit, search)
 
@@ -390,7 +409,8 @@ async def run_search(visit: Visit, search: Search) -> Result:
             return kept
         return kept._replace(cells=cells(fields, DecodedContent(search.topic, record, decoder)))  # needs all bytes
 
-    async def attempt() -> tuple[Topic, dict[int, int], ScanPage[TruncatedRecord]]:
+    async def attempt() -> tuple[Topic, dict[int, int], ScanPage[TruncatedRecord], str]:
+        matcher = Matcher(search.filter, decoder, search.topic)
         topic = await describe_topic(visit.cluster, search.topic)
         if search.waits_for_outcomes:
             ends = await positions_at(visit.cluster, topic, LATEST, is_stable=True)
@@ -401,16 +421,16 @@ async def run_search(visit: Visit, search: Search) -> Result:
             visit.cluster,
             topic,
             keep,
-            *matcher,
+            *matcher.callbacks,
             is_backward=search.is_backward,
             only=search.only,
             fetch_slots=visit.console.scan_slots,
         ) as scan:
-            return topic, positions, await scan.next_page(positions, ROWS, SCAN_TIME_S)
+            return topic, positions, await scan.next_page(positions, ROWS, SCAN_TIME_S), matcher.problem
 
-    topic, start_positions, batch = await visit.cluster.retry(attempt)
+    topic, start_positions, batch, problem = await visit.cluster.retry(attempt)
     while await decoder.load_missing():  # the scan has met records that it could not decode yet
-        topic, start_positions, batch = await visit.cluster.retry(attempt)
+        topic, start_positions, batch, problem = await visit.cluster.retry(attempt)
     rows = []
     for kept in interleave(batch.found, lambda kept: kept.record, newest_first=search.is_newest_first):
         row = kept.row(decoder, search.view, fields=fields)
@@ -429,6 +449,8 @@ async def run_search(visit: Visit, search: Search) -> Result:
         (on, format_positions(start_positions)) if search.is_backward else (format_positions(start_positions), on)
     )
     notices = [*batch.damage[:5], *_skipped_notices(search, topic)]
+    if problem:
+        notices.append(f"The search could not decode some records, and searched their raw bytes instead. {problem}")
     return Result(rows, read, read + left, found, batch.time_ms, next_url, follow, low, high, notices, topic.partitions)
 
 
@@ -448,9 +470,23 @@ def missing_partitions_notice(search: Search, topic: Topic) -> str:
     return f"Skipped {noun} {', '.join(map(str, missing[:5]))}{more} because no leader responded." if missing else ""
 
 
+def deleted_records_notice(firsts: Mapping[int, int], topic: Topic) -> str:
+    """Return a notice if a partition now starts after its offset in `firsts`, and otherwise an empty string."""
+    later = [
+        (index, extent.start)
+        for index, extent in topic.extents.items()
+        if firsts.get(index, extent.start) < extent.start
+    ]
+    starts = ", ".join(f"partition {index} starts at offset {start:,}" for index, start in later[:5])
+    return f"Some of the requested records have been deleted: {starts}." if later else ""
+
+
 def _skipped_notices(search: Search, topic: Topic) -> list[str]:
-    """Return notices about the partitions that the search skips."""
+    """Return notices about the partitions and offsets that the search skips."""
     notices = [*filter(None, (missing_partitions_notice(search, topic),))]
+    firsts = search.on or {index: search.offset for index in topic.extents if search.partition in (None, index)}
+    if (search.on or search.offset) and (deleted := deleted_records_notice(firsts, topic)):
+        notices.append(deleted)
     if search.partition is None and len(topic.extents) > MAX_PARTITIONS:
         notices.append(
             f"Only the first {MAX_PARTITIONS} of {topic.partitions:,} partitions are searched. To search one of the "

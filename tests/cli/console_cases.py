@@ -29,7 +29,7 @@ def observe(kafka, case, run):
     """Run a case on a new topic with `run(tool, arguments, stdin) -> (exit code, output)`, and return its effects."""
     tool = case["line"].split()[0]
     is_producer = tool == "kafka-console-producer"
-    topic = kafka.topic(partitions=case.get("partitions", 1))
+    topic = kafka.topic(partitions=case.get("partitions", 1), config={"retention.ms": -1})  # the records are old
     if not is_producer:
         kafka.produce(topic, b"one", key=b"a", headers=[("h", b"1"), ("i", None)], partition=0, timestamp=1000)
         kafka.produce(topic, "twö".encode(), partition=0, timestamp=3000)

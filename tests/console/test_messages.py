@@ -15,6 +15,7 @@ from urllib.parse import urlencode
 import pytest
 
 from blumfeld.client.admin.bulk_queries import PartitionValue, list_offsets
+from blumfeld.client.admin.purge import purge_topic
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer import scan
 from blumfeld.client.consumer.consumer import LATEST, Consumer
@@ -54,7 +55,7 @@ async def follow(surfer: Surfer, page: Page, most: int = 1000) -> list[str]:
 
 @pytest.mark.slow
 async def test_records_are_listed_newest_first_or_from_a_chosen_position(surfer: Surfer, kafka: Kafka) -> None:
-    name = kafka.topic(partitions=3)
+    name = kafka.topic(partitions=3, config={"retention.ms": -1})  # the records are old
     for number in range(250):
         kafka.produce(name, f"order {number}", partition=number % 3, timestamp=1_000_000_000_000 + number * 1000)
     page = await surfer.get(url(name))
@@ -248,6 +249,29 @@ async def test_full_download_fails_instead_of_skipping_a_partition(
     assert len((await surfer.get(f"{everything}&partition=2")).html.splitlines()) == 1
     one_page = f"/topics/{name}/messages/download?format=jsonl&low=0-0_1-0&high=0-1_1-1"
     assert "it would be incomplete" in (await surfer.get(one_page)).main
+
+
+async def test_deleted_records_are_reported(surfer: Surfer, kafka: Kafka) -> None:
+    name = kafka.topic()
+    kafka.produce(name, *"abc")
+    await purge_topic(surfer.console.cluster, name)
+    kafka.produce(name, "d")
+    notice = "have been deleted: partition 0 starts at offset 3."
+    for start, query, is_reported in (
+        ("offset", {"at": 2}, True),
+        ("offset", {"at": 3}, False),
+        ("offset", {"at": 0}, False),
+        ("start", {}, False),
+        ("start", {"on": "0-2"}, True),
+        ("newest", {"on": "0-2"}, True),
+        ("live", {"on": "0-2"}, True),
+    ):
+        page = await surfer.get(url(name, **query, **{"from": start}))
+        assert (notice in page.main) == is_reported, (start, query)
+    download = f"/topics/{name}/messages/download?format=jsonl&high=0-4"
+    assert notice in (await surfer.get(f"{download}&low=0-2")).main
+    for query in ("low=0-3", "all=1", "all=1&from=offset&at=1"):
+        assert len((await surfer.get(f"{download}&{query}")).html.splitlines()) == 1
 
 
 async def test_download_fails_instead_of_skipping_a_damaged_batch(

@@ -44,6 +44,8 @@ async def test_records_are_decoded_searched_and_produced(kafka: Kafka, registry:
     async with console(kafka, registry) as surfer:
         assert values(await surfer.get(url(topic, q=".amount > 290"))) == [SECOND]
     async with console(kafka, registry) as surfer:
+        assert "could not decode" not in (await surfer.get(url(topic, q=".amount > 290"))).main
+    async with console(kafka, registry) as surfer:
         assert (await surfer.get(f"{messages}/download?format=jsonl&all=1&q=.amount=7")).html.count("\n") == 1
         assert old.title in (await surfer.get(f"{messages}/0/0")).main
         assert values(await surfer.get(url(topic))) == [SECOND, FIRST]
@@ -127,6 +129,28 @@ async def test_an_unreachable_registry_does_not_hide_records(kafka: Kafka, refus
     assert "records that lack the topic's schema are not marked" in pages[0].main
     assert [page.status for page in pages] == [200, 502, 200]
     assert all("Cannot reach the schema registry" in page.main and "s3cret" not in page.html for page in pages)
+
+
+async def test_a_search_says_what_it_could_not_decode(
+    kafka: Kafka, registry: RegistryClient, refusing_address: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    topic, readable = kafka.topic(), kafka.topic()
+    kafka.produce(topic, b"\0\0\0\7\7\x0e")
+    kafka.produce(readable, "plain", b'\0\0\0\7\7{"count": 8}', None)
+    notice = "The search could not decode some records"
+    stopped = RegistryClient(f"http://{refusing_address}")
+    for client, reason in ((stopped, "Cannot reach"), (registry, "schema is unknown"), (None, "needs --registry")):
+        async with console(kafka, client) as surfer:
+            page = await surfer.get(url(topic, q=".count=7"))
+            assert all(text in page.main for text in ("0 matched", notice, reason))
+            assert notice not in (await surfer.get(url(topic))).main
+            assert notice not in (await surfer.get(url(readable, q=".count=7"))).main
+    async with console(kafka, stopped) as surfer:
+        download = f"/topics/{topic}/messages/download?format=jsonl&all=1"
+        assert (await surfer.get(download)).html.count("\n") == 1
+        with pytest.raises(AssertionError):  # how httpx reports an ASGI response that does not end
+            await surfer.get(f"{download}&q=.count=7")
+    assert f"The download of {topic} is incomplete" in caplog.text
 
 
 @pytest.mark.slow

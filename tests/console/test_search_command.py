@@ -6,6 +6,7 @@ import json
 import random
 import shutil
 import subprocess
+import time
 
 import pytest
 
@@ -18,7 +19,6 @@ from tests.console.surfer import Surfer
 from tests.schemas.registry_fixture import registry_fixture  # noqa: F401
 from tests.schemas.samples import SAMPLES
 
-START_MS = 1_790_000_000_000
 NAMES = ("Ada", "O'Brien $(id) `id`!", "Müller", "zero\u200bwidth")
 FILTERS = (
     "",
@@ -42,6 +42,7 @@ def shell_words(command):
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.full) for seed in range(1, 6))])
 async def test_the_command_prints_the_records_of_the_page(kafka, registry, seed):
     rng, serde = random.Random(seed), Serde(registry)
+    start_ms = int(time.time() * 1000)  # retention would delete records with a fixed, old timestamp
     topic = kafka.topic(f"{'' if seed % 2 else '-'}{unique_name('orders')}", partitions=3)
     order = serde.encoder(SAMPLES[list(SAMPLES)[seed % 3]].register(registry, topic, count=1)[0])
     optional = serde.register(f"{topic}-note", '["null", "string"]')
@@ -50,7 +51,7 @@ async def test_the_command_prints_the_records_of_the_page(kafka, registry, seed)
         for _ in range(batches):
             orders = [{"amount": rng.randrange(99), "customer": {"name": rng.choice(NAMES)}} for _ in range(5)]
             values = [*map(order.encode, orders), json.dumps(orders[0]), optional.encode(rng.choice((None, "Ada")))]
-            timestamp = START_MS + rng.randrange(20)  # out of order, and often equal
+            timestamp = start_ms + rng.randrange(20)  # out of order, and often equal
             producer.produce(
                 topic, *values, key=f"table-{rng.randrange(4)}", partition=rng.randrange(3), timestamp=timestamp
             )
@@ -64,7 +65,7 @@ async def test_the_command_prints_the_records_of_the_page(kafka, registry, seed)
         with kafka.transaction() as still_open:
             produce(still_open, 3)
             produce(kafka, 5)
-            starts = [("newest", ""), ("live", ""), ("start", ""), ("offset", 9), ("time", START_MS + 10)]
+            starts = [("newest", ""), ("live", ""), ("start", ""), ("offset", 9), ("time", start_ms + 10)]
             for number, words in enumerate(("", *FILTERS, "")):
                 start, at = starts[(number + seed) % len(starts)]
                 options = {"only": rng.choice(("", "committed")), "partition": rng.choice(("", "", 1)), "from": start}

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
+from blumfeld.client.errors import NoBroker
+from blumfeld.console import group_diagnosis
 from blumfeld.console.control import Controls
 from blumfeld.console.templating import url
 from blumfeld.testing import Cluster, Kafka
@@ -34,3 +38,12 @@ async def test_group_page_explains_rebalances_and_unconsumed_partitions(
             page = await surfer.until(home, lambda page: "Rebalanced" in why(page))
             assert "joined" in why(page)
         page = await surfer.until(home, lambda page: "The group has no active members" in why(page))
+
+
+async def test_a_failed_lookup_of_a_blocking_transaction_is_reported() -> None:
+    async def cached(*_):
+        raise NoBroker("no broker could be reached")
+
+    blocked = [SimpleNamespace(topic="orders", partition=0)]
+    [found] = await group_diagnosis._transactions(SimpleNamespace(cached=cached), blocked)
+    assert found.text.endswith("Failed to look it up: no broker could be reached")

@@ -104,11 +104,22 @@ async def print_ranges(
                     f"--ranges selects more than {MAX_RANGE_BYTES >> 20} MiB, which is too much to merge in memory. "
                     "Use shorter ranges, or --partition with --offset and --count."
                 )
+    consumer, topic = Consumer(cluster), options.topics[0]
+    # This comes after the scan, because retention can delete records during it.
+    await _warn_of_deleted_records(consumer, topic, {index: offsets.start for index, offsets in ranges.items()})
     if not (matches or options.where) and sys.stderr.isatty():  # also in a pipe, where a replay would send nothing
-        consumer, topic = Consumer(cluster), options.topics[0]
         await _explain_no_records(consumer, {topic: await consumer.offsets(topic, ranges, LATEST)}, shows_offsets=True)
     for record in interleave(matches, lambda record: record, newest_first=options.newest_first)[: options.count]:
         await printer.show(record, is_match=True)
+
+
+async def _warn_of_deleted_records(consumer: Consumer, topic: str, firsts: Mapping[int, int]) -> None:
+    """Warn about each partition that starts after its offset in `firsts`."""
+    for index, start in sorted((await consumer.offsets(topic, firsts, EARLIEST)).items()):
+        if firsts[index] < start:
+            click.echo(
+                f"Warning: offset {firsts[index]} has been deleted: {topic}-{index} starts at {start}.", err=True
+            )
 
 
 async def _start_positions(
@@ -175,6 +186,7 @@ async def print_in_group(cluster: ClusterClient, options: ConsumeOptions, group:
         read_committed=read_committed,
         on_assigned=partial(set_assigned, True),
         on_revoked=partial(set_assigned, False),
+        on_reset=_warn_of_reset,
     ) as consumer:
         while remaining is None or remaining > 0:
             records = await consumer.poll(max_records=MAX_RECORDS if remaining is None else min(remaining, MAX_RECORDS))
@@ -188,6 +200,11 @@ async def print_in_group(cluster: ClusterClient, options: ConsumeOptions, group:
             if not follow and is_assigned and all(committed.get(at, -1) >= ends.get(at, 0) for at in consumer.owned):
                 return
             remaining = None if remaining is None else remaining - len(records)
+
+
+def _warn_of_reset(partition: tuple[str, int], offset: int) -> None:
+    name = f"{partition[0]}-{partition[1]}"
+    click.echo(f"Warning: {name} no longer has the group's next offset. Continuing at offset {offset}.", err=True)
 
 
 async def _explain_no_records(

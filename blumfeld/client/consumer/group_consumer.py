@@ -53,6 +53,7 @@ class GroupConsumer:
         on_revoked: Called with partitions that are being revoked. Their offsets can be committed until the callback
             returns.
         on_lost: Called instead of `on_revoked` with partitions that the member has already lost.
+        on_reset: Called with a partition and its new position, after its position was out of range.
         max_poll_interval_s: The maximum time between polls before the consumer leaves the group (KIP-62).
     """
 
@@ -68,6 +69,7 @@ class GroupConsumer:
         on_assigned: Listener | None = None,
         on_revoked: Listener | None = None,
         on_lost: Listener | None = None,
+        on_reset: Callable[[Partition, int], None] | None = None,
         max_poll_interval_s: float = MAX_POLL_INTERVAL_S,
     ) -> None:
         if membership is None:
@@ -79,6 +81,7 @@ class GroupConsumer:
         self._membership = membership
         self._coordinator = GroupCoordinator(cluster, group_id)
         self._reset = reset
+        self._on_reset = on_reset
         self._offsets = Consumer(cluster, read_committed=read_committed)
         self._on_assigned, self._on_revoked, self._on_lost = on_assigned, on_revoked, on_lost
         self._wakeup = asyncio.Event()
@@ -298,6 +301,9 @@ class GroupConsumer:
             partitions = [partition for name, partition in missing if name == topic]
             offsets = await self._offsets.offsets(topic, partitions, self._reset or EARLIEST)
             positions.update({(topic, partition): offset for partition, offset in offsets.items()})
+        if is_out_of_range and self._on_reset is not None:
+            for topic_partition, offset in positions.items():
+                self._on_reset(topic_partition, offset)
         return positions
 
     async def _committed(self, topic_partitions: Collection[Partition]) -> dict[Partition, int]:

@@ -17,11 +17,12 @@ from blumfeld.console.page import Page
 from blumfeld.console.search import (
     OUTCOMES,
     START_MODES,
+    Matcher,
     Result,
     Row,
     Search,
     TruncatedRecord,
-    build_matcher,
+    deleted_records_notice,
     fetch_record,
     keep_whole,
     missing_partitions_notice,
@@ -138,6 +139,8 @@ async def download(visit: Visit) -> Response:
     missing = missing_partitions_notice(search, topic)
     if missing and ("all" in visit.query or low.keys() - topic.extents.keys()):
         raise ValueError(f"The download was cancelled because it would be incomplete. {missing}")
+    if deleted := deleted_records_notice(low, topic):
+        raise ValueError(f"The download was cancelled because it would be incomplete. {deleted} Search again.")
     extents = {
         partition: extent._replace(end=min(high.get(partition, 0), extent.end))
         for partition, extent in topic.extents.items()
@@ -155,10 +158,10 @@ def _as_file(name: str, media_type: str) -> dict[str, str]:
 async def _lines(visit: Visit, search: Search, topic: Topic, low: dict[int, int], kind: Format) -> AsyncIterator[bytes]:
     """Yield the download file in chunks, and stop if the browser disconnects."""
     decoder = await visit.console.schemas.decoder(search.topic)
-    matcher = build_matcher(search.filter, decoder, search.topic)
+    matcher = Matcher(search.filter, decoder, search.topic)
     buffered, size = [kind.head], 0
     async with Scan(
-        visit.cluster, topic, keep_whole, *matcher, only=search.only, fetch_slots=visit.console.scan_slots
+        visit.cluster, topic, keep_whole, *matcher.callbacks, only=search.only, fetch_slots=visit.console.scan_slots
     ) as scan:
         for partition, extent in topic.extents.items():
             offset = max(low[partition], extent.start)
@@ -168,6 +171,8 @@ async def _lines(visit: Visit, search: Search, topic: Topic, low: dict[int, int]
                     raise ValueError(f"The download of {topic.name} is incomplete: {batch.damage[0]}")
                 if await decoder.load_missing():
                     continue  # filter the same records again, now that they can be decoded
+                if decoder.failure and matcher.problem:
+                    raise ValueError(f"The download of {topic.name} is incomplete: {decoder.failure}")
                 offset = batch.positions[partition]
                 for record in batch.found:
                     for part in kind.line(record):

@@ -9,6 +9,7 @@
 (() => {
   const PAGE = 100;
   const MAX_TAIL_ROWS = 500; // the number of rows that a live tail keeps
+  const MAX_NOTICES = 10; // the number of notices that are kept from earlier pages
   const RETRY_MS = 1000;
   const reading = () => document.getElementById("reading");
   const rows = () => document.querySelector("#records tbody");
@@ -42,6 +43,9 @@
     }
     const all = reading().querySelector("input[name=all]");
     if (all?.checked) fresh.querySelector("input[name=all]")?.setAttribute("checked", "");
+    const texts = [...fresh.querySelectorAll(".notice")].map((notice) => notice.textContent);
+    const earlier = [...reading().querySelectorAll(".notice")].filter((notice) => !texts.includes(notice.textContent));
+    fresh.prepend(...earlier.slice(0, MAX_NOTICES)); // the totals include what earlier pages could not read
     reading().replaceWith(document.adoptNode(fresh));
     if (found.length) {
       document.getElementById("records").hidden = false;

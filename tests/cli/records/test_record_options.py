@@ -41,6 +41,8 @@ def test_surprising_results_are_explained(shell, kafka):
         transaction.produce(topic, "e")
         for options, values, warning in (
             ("--offset 1", "cde", "offset 1 has been deleted"),
+            ("--ranges 0:0-3", "cd", f"offset 0 has been deleted: {topic}-0 starts at 2"),
+            ("--ranges 0:1-1 --where b", "", "offset 1 has been deleted"),
             ("--offset 3 --from-start", "de", "--from-start has no effect"),
             ("--from-start --headers --format {value}", "cde", "--headers has no effect"),
             ("--from-start --read-committed", "cd", f"a transaction is open in {topic}-0 at offset 4"),
@@ -48,6 +50,18 @@ def test_surprising_results_are_explained(shell, kafka):
             done = blumfeld("consume", topic, *options.split(), bootstrap=shell.servers)
             assert (done.returncode, done.stdout.split()) == (0, list(values))
             assert warning in done.stderr
+    assert blumfeld("consume", topic, "--ranges", "0:2-3", bootstrap=shell.servers).stderr == ""
+
+
+def test_a_group_whose_next_record_was_deleted_gets_a_warning(shell, kafka):
+    topic = kafka.topic()
+    kafka.produce(topic, *"abcd")
+    consume = ("consume", topic, "--group", topic, "--no-follow")
+    assert blumfeld(*consume, "--from-start", "--count", "1", bootstrap=shell.servers).stderr == ""
+    shell("topics", "purge", topic, "--before-offset", "2")
+    done = blumfeld(*consume, bootstrap=shell.servers)
+    assert (done.returncode, done.stdout) == (0, "")
+    assert f"{topic}-0 no longer has the group's next offset. Continuing at offset 4." in done.stderr
 
 
 @pytest.mark.parametrize(
@@ -65,7 +79,7 @@ def test_surprising_results_are_explained(shell, kafka):
     ],
 )
 def test_a_harmless_doubt_about_reading_is_a_warning(shell, kafka, options, values, warning):
-    topic = kafka.topic()
+    topic = kafka.topic(config={"retention.ms": -1})
     kafka.produce(topic, "old", timestamp=1_580_464_800_000)  # 2020-01-31T10:00
     kafka.produce(topic, "new")
     done = blumfeld("consume", topic, *shlex.split(options), bootstrap=shell.servers)
