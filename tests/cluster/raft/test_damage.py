@@ -169,7 +169,6 @@ async def test_repeated_damage_leaves_few_backups_and_keeps_the_newest_metadata(
     assert max(salvage(node.disk, path).end.offset for path in kept) == node.recorder.end.offset
 
 
-@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("seed", range(10))
 async def test_power_loss_is_not_reported_as_corruption(seed: int) -> None:
     disk = FaultyDisk(seed)

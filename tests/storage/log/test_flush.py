@@ -38,7 +38,6 @@ def power_cut(bench: LogHarness) -> None:
     bench.disk.crash()
 
 
-@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("seed", range(40))
 def test_flushed_records_survive_a_power_loss(seed: int) -> None:
     bench = faulty(seed)
@@ -61,7 +60,6 @@ def test_flushed_records_survive_a_power_loss(seed: int) -> None:
     assert log.producers.by_id[1].as_tuple() == producer
 
 
-@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("seed", range(40))
 def test_power_loss_after_a_clean_shutdown_changes_nothing(seed: int) -> None:
     bench = faulty(seed)
@@ -81,7 +79,6 @@ def test_power_loss_after_a_clean_shutdown_changes_nothing(seed: int) -> None:
     assert bench.append().base_offset == end
 
 
-@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("seed", range(20))
 def test_partial_flush_persists_records_below_its_offset(seed: int) -> None:
     bench = faulty(seed)

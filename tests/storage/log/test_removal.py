@@ -218,7 +218,6 @@ def test_interrupted_rollback_does_not_complete_the_swap(segmented: LogHarness, 
     assert segmented.read_all() == list(range(10))
 
 
-@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("seed", range(60))
 def test_a_crash_within_a_replacement_leaves_the_old_or_the_new(seed: int) -> None:
     disk = FaultyDisk(seed)

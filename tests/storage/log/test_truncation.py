@@ -199,7 +199,6 @@ def test_truncated_log_reopens_unchanged(bench: LogHarness, stop: str) -> None:
     assert bench.read_all() == list(range(9))
 
 
-@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("seed", range(30))
 def test_a_crash_within_a_truncation_leaves_no_hole(seed: int) -> None:
     """After a failed truncation and a crash, the log is a prefix that includes all records below the offset."""

@@ -63,7 +63,6 @@ def tasks(target: Target, role: str) -> set[tuple[str, int]]:
     return {(name, p) for name, partitions in getattr(target, role).items() for p in partitions}
 
 
-@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("seed", range(100))
 def test_every_task_has_one_active_owner_and_standbys_in_other_processes(seed: int) -> None:
     life = RandomGroup(seed)
@@ -83,7 +82,6 @@ def test_every_task_has_one_active_owner_and_standbys_in_other_processes(seed: i
         life.change()
 
 
-@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("seed", range(40))
 def test_assignment_is_stable_without_changes(seed: int) -> None:
     life = RandomGroup(seed)
@@ -94,7 +92,6 @@ def test_assignment_is_stable_without_changes(seed: int) -> None:
     assert life.assign() == settled
 
 
-@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("seed", range(40))
 def test_active_tasks_are_balanced(seed: int) -> None:
     life = RandomGroup(seed)
