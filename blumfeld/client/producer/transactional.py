@@ -177,10 +177,12 @@ class TransactionalProducer:
 
     async def end(self, *, committed: bool) -> None:
         """Commit or abort the open transaction. Do nothing if no transaction is open."""
-        if not self._added or self._max_versions is None:
-            return
         if committed:
             self._raise_if_failed()
+        if not self._added or self._max_versions is None:
+            # With version 1, a first write can fail before the coordinator has a transaction, so EndTxn would fail too.
+            self._reset_if_failed()
+            return
         request = EndTxnRequest(
             transactional_id=self.transactional_id,
             producer_id=self._id,
@@ -196,10 +198,13 @@ class TransactionalProducer:
 
         result = await self._cluster.retry(attempt)
         self._added.clear()
+        if result.producer_id >= 0:
+            self._begin_with(result.producer_id, result.producer_epoch)
+        self._reset_if_failed()
+
+    def _reset_if_failed(self) -> None:
         if self._failed:
             self._id, self._failed = -1, False  # The sequence numbers are unknown, so get a new epoch.
-        elif result.producer_id >= 0:
-            self._begin_with(result.producer_id, result.producer_epoch)
 
     @property
     def _name(self) -> str:
