@@ -64,7 +64,8 @@ Other types describe group members, which a rebalance after the restore would ha
 
 @dataclass(frozen=True, slots=True)
 class _SavedLog:
-    start: int
+    base_offset: int
+    log_start_offset: int
     high_watermark: int
     chunks: list[bytes]
 
@@ -144,14 +145,15 @@ async def write_logs(node: Node, *, name: str, offset: int) -> None:
             saved.image.configs.of_topic(topic.name),
             directory_id=topic.partitions[index].directory(own_id),
         )
-        if found.start:
-            log.truncate_and_start_at(found.start)
+        if found.base_offset:
+            log.truncate_and_start_at(found.base_offset)
         for chunk in found.chunks:
             result = log.append_as_follower(chunk)
             if result.error is not ErrorCode.NONE:
                 raise BadRequest(f"failed to restore {topic.name}-{index}: {result.message or result.error.name}")
             await yield_to_loop()
         log.update_high_watermark(found.high_watermark)
+        log.advance_log_start_offset(found.log_start_offset)
         for producer_id in [p for p in log.producers.by_id if log.producers.by_id[p].txn_first_offset < 0]:
             del log.producers.by_id[producer_id]  # a live producer's sequence may be ahead of the snapshot
         await yield_to_loop()
@@ -208,7 +210,8 @@ class _LogView:
     def __init__(self, log: Log) -> None:
         assert log.topic_id is not None, "the log belongs to a topic"
         self.partition = log.topic_id, log.partition
-        self._start = log.segments[0].base_offset
+        self._base_offset = log.segments[0].base_offset
+        self._log_start_offset = log.log_start_offset
         self._high_watermark = log.high_watermark
         self._files: list[tuple[DataFile, int]] = [
             (segment.data, segment.size) for segment in log.segments if segment.size
@@ -218,7 +221,7 @@ class _LogView:
     def read(self) -> _SavedLog:
         """Read the captured batches into memory. This runs on a worker thread."""
         batches = filter(_is_not_membership, self._batches()) if self._has_members else self._batches()
-        return _SavedLog(self._start, self._high_watermark, list(_in_chunks(batches)))
+        return _SavedLog(self._base_offset, self._log_start_offset, self._high_watermark, list(_in_chunks(batches)))
 
     def _batches(self) -> Iterator[memoryview]:
         for data, size in self._files:
