@@ -35,8 +35,9 @@ def command(servers: str | None, bootstrap: str, command_config: str | None, tim
     whose memory or disk is full, and share groups whose dead letter queue is missing or unusable. Each problem is shown
     with its fix. The exit code is 1 if there is a problem.
 
-    It also compares this machine's clock with the active controller's. A difference is only a warning. A check that
-    could not run is shown as UNKNOWN; with --json, it is reported on standard error.
+    A replication factor above the number of brokers is a problem if __consumer_offsets is missing and cannot be
+    created, and otherwise a warning. A difference between this machine's clock and the active controller's is also a
+    warning. A check that could not run is shown as UNKNOWN; with --json, it is reported on standard error.
 
     \b
     Example:

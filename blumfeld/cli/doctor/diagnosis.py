@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from blumfeld import __version__
 from blumfeld.cli.doctor.clock_check import check_clock, not_checked
 from blumfeld.cli.doctor.dead_letter_checks import check_dead_letter_queues
+from blumfeld.cli.doctor.factor_checks import check_replication_factors
 from blumfeld.cli.doctor.replication_checks import Problem, ReplicationChecks
 from blumfeld.cli.doctor.space_checks import check_space
 from blumfeld.client.admin.min_isr import check_min_isr
@@ -342,6 +343,7 @@ class Diagnosis:
             if found:
                 found += await _min_isr_problems(cluster, options)
             problems += found + await check_space(cluster, reachable, options)
+            problems += await check_replication_factors(cluster, reachable)
             problems += await check_dead_letter_queues(cluster, options)
         except (ClientError, NodeConnectionError, ProtocolError) as error:
             cure = "check the log of this broker, or allow more time with --timeout"
