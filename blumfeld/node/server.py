@@ -118,6 +118,7 @@ class Node:
         self._controller_listeners: list[Listener] = []
         self._next_tick: asyncio.TimerHandle | None = None
         self._is_up = False
+        self._is_stopping = False
         self._wait_logger = WaitLogger(self._describe_wait, self._env.clock.monotonic)
         self._loading: Callable[[], str | None] = lambda: "checking the data directory"
         self._shutdown_actions: ShutdownActions = []
@@ -541,7 +542,9 @@ class Node:
             if self._listeners.controller:
                 subject += " (to create a new quorum, use `blumfeld format --initial-controllers`)"
         hint = raft.vote_restriction()
-        if hint is None and voters and raft.log_end_offset and self._is_controller:
+        # A quorum also has no leader while its nodes start or stop one after another.
+        is_outage = self._wait_logger.is_long and not self._is_stopping
+        if hint is None and is_outage and voters and raft.log_end_offset and self._is_controller:
             hint = "if most controllers have lost their disks, stop all nodes and run `blumfeld recover quorum`"
         return "; ".join([subject, *raft.unreachable_controllers(), *([hint] if hint else [])])
 
@@ -550,6 +553,7 @@ class Node:
 
         A failing step does not skip the remaining steps. The first error is raised at the end.
         """
+        self._is_stopping = True
         failed: Exception | None = None
         while self._shutdown_actions:
             try:

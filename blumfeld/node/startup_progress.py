@@ -17,6 +17,8 @@ _log = logging.getLogger("blumfeld")
 
 LOG_DELAYS_S: Final = (1.0, 5.0, 20.0, 60.0)
 """The delays before the first, second and later messages. The last delay repeats."""
+LONG_WAIT_S: Final = 30.0
+"""The duration from which a wait is unlikely to be part of a normal start or stop of a cluster."""
 
 
 def describe_logs(logs: LogManager) -> str:
@@ -42,6 +44,11 @@ class WaitLogger:
         self._since: float | None = None
         self._message_count = 0
         self._next = 0.0
+
+    @property
+    def is_long(self) -> bool:
+        """Whether the current wait has lasted for at least `LONG_WAIT_S`."""
+        return self._since is not None and self._monotonic() - self._since >= LONG_WAIT_S
 
     def poll(self) -> None:
         """Log the current wait if a message is due. Call this periodically."""

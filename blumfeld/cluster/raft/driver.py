@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
@@ -48,6 +49,7 @@ from blumfeld.cluster.raft.io.checkpoint import SnapshotContents
 from blumfeld.cluster.raft.io.delivery import Delivery
 from blumfeld.cluster.raft.io.effect_executor import EffectExecutor
 from blumfeld.cluster.raft.io.event_pump import EventPump
+from blumfeld.cluster.raft.io.marker_files import START
 from blumfeld.cluster.raft.io.network_channel import NetworkChannel, PeerLinks
 from blumfeld.cluster.raft.io.storage import RaftStorage
 from blumfeld.cluster.raft.io.threads import Threads
@@ -409,23 +411,26 @@ class RaftDriver:
     def vote_restriction(self) -> str | None:
         """Return a message that explains how an empty or lost log restricts this replica's voting.
 
-        Return None if the replica can vote freely.
+        The message advises a repair only if a damaged log was discarded, or if partition logs prove that the node is
+        not new. Return None if the replica can vote freely.
         """
         core = self._core
         if core is None or not core.may_vote:
             return None
-        fix = (
-            "start the other controllers or, if their data is lost, run `blumfeld recover quorum` on the node with"
-            " the newest metadata"
-        )
+        # A controller that starts late in a new cluster has the same restrictions, although it has lost nothing.
+        has_lost_log = self._storage.vote_floor != START or self._options.blank_voter_wait_ms == math.inf
+        fix = "start the other controllers"
+        if has_lost_log:
+            fix += " or, if their data is lost, run `blumfeld recover quorum` on the node with the newest metadata"
         if core.awaited_voters:
             return (
                 "this controller's metadata log is empty, so it does not vote before it has heard from the"
                 f" controllers {sorted(core.awaited_voters)}: {fix}"
             )
         if not core.eligibility.reaches_floor(core.log.end):
+            cause = "lost its metadata log" if has_lost_log else "started with an empty metadata log"
             return (
-                "this controller lost its metadata log, so it votes only for controllers whose log reaches offset"
+                f"this controller {cause}, so it votes only for controllers whose log reaches offset"
                 f" {core.eligibility.floor.offset}: {fix}"
             )
         return None

@@ -230,6 +230,7 @@ async def test_a_damaged_voter_does_not_elect_a_voter_that_lacks_committed_recor
     await asyncio.sleep(0.9)  # longer than the fetch and election timeouts, in which nothing must happen
     assert not stale.leads
     assert "lost its metadata log" in (damaged.driver.vote_restriction() or "")
+    assert "recover quorum" in (damaged.driver.vote_restriction() or "")
     await leader.start()
     await until(lambda: all(node.recorder.records == [b"committed"] for node in machines.nodes.values()))
     await machines.stop()

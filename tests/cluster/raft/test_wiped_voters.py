@@ -12,6 +12,7 @@ from blumfeld.cluster.raft.core.roles import Leader
 from blumfeld.cluster.raft.history import is_rebuilt_since, rebuild_epoch
 from blumfeld.cluster.raft.io import backups
 from blumfeld.cluster.raft.io.bootstrap import write_bootstrap_checkpoint
+from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from tests.cluster.raft.drivers import DIRECTORY, QUICK, Machine, Machines
 from tests.cluster.raft.quorum import Quorum, voters_of
 from tests.helpers.waiting import until
@@ -63,6 +64,22 @@ async def test_blank_voters_wait_for_the_survivor() -> None:
     await machines[1].start()
     await until(lambda: all(node.recorder.records == [b"old"] for node in machines.nodes.values()))
     await machines.stop()
+
+
+@pytest.mark.parametrize("has_partition_logs", [False, True])
+async def test_an_empty_log_counts_as_lost_only_on_a_node_with_partition_logs(has_partition_logs: bool) -> None:
+    machines = Machines(3, options=OPTIONS._replace(blank_voter_wait_ms=math.inf if has_partition_logs else 60_000))
+    await machines[1].start()
+    driver = machines[1].driver
+    assert driver._core is not None
+    unheard = driver.vote_restriction() or ""
+    for node_id in 2, 3:  # as if they had formed the quorum, and were now in another election
+        driver._core.record_peer_log_end(node_id, OffsetAndEpoch(5, 1))
+    behind = driver.vote_restriction() or ""
+    await machines.stop()
+    assert "heard from the controllers [2, 3]" in unheard
+    assert "whose log reaches offset 5" in behind
+    assert {"recover" in unheard, "recover" in behind, "lost" in behind} == {has_partition_logs}
 
 
 async def test_a_blank_voter_does_not_elect_a_voter_that_lacks_committed_records() -> None:
