@@ -103,3 +103,12 @@ def test_new_leader_counts_the_isr_shrink_of_a_failover() -> None:
     world.change(1, isr=[1, 2])
     world.elect(2, [2, 3])
     assert [member.membership.isr_shrinks for member in world.members.values()] == [1, 1, 0]
+
+
+def test_the_isr_is_not_full_while_one_replica_is_missing() -> None:
+    world = FakeCluster(3)
+    world.create_topic([1, 2, 3])
+    log = world[1].partition().log
+    assert world[1].replicas.has_full_isr(log)
+    world.elect(1, [1, 2])
+    assert not world[1].replicas.has_full_isr(log)

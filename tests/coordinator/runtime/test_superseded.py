@@ -73,6 +73,13 @@ async def test_skipping_changes_neither_offsets_nor_groups_nor_open_transactions
         assert await loaded(log, replaced_key_type=OFFSET_COMMIT_KEY_TYPE, load_buffer_bytes=size) == expected
 
 
+async def test_a_plain_commit_during_a_transaction_survives_loading():
+    log = FakeLog()
+    for batch in batch_of(commit(offset=1), producer_id=7), batch_of(commit(offset=2)), marker(7):
+        log.append(batch, 0)
+    assert await loaded(log, replaced_key_type=OFFSET_COMMIT_KEY_TYPE) == await loaded(log)
+
+
 async def needed(*batches):
     """Return the indexes of the batches that must be replayed."""
     clock, prefix = ManualClock(), OffsetCommitKey.KEY.to_bytes(2, "big")

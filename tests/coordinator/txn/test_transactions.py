@@ -243,6 +243,15 @@ def test_transactional_ids_expire_in_batches() -> None:
     assert not world.machine.transactions
 
 
+@CLIENTS
+def test_a_request_with_an_added_and_a_new_partition_adds_the_new_one(client_version: int) -> None:
+    world = TransactionHarness()
+    ada = world.producer(client_version=client_version).ready()
+    ada.add("orders-0").ok()
+    ada.add("orders-0", "orders-1").ok()
+    assert world.transaction().partitions == {("orders", 0), ("orders", 1)}
+
+
 def test_partitions_are_verified_for_clients_that_add_them_themselves() -> None:
     world = TransactionHarness()
     ada = world.producer(client_version=0).ready()
