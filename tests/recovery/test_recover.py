@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from confluent_kafka import Consumer, TopicPartition
 
 from blumfeld.cli.commands.recover import command
 from blumfeld.cli.main import cli
@@ -121,6 +122,28 @@ def test_strays_are_restored_without_replacing_a_live_log(data: Path, tmp_path: 
         assert values(broker.kafka) == [b"new", *VALUES[1:]]
         broker.kafka.produce("old-orders", b"more", partition=0)
         assert values(broker.kafka, "old-orders") == [VALUES[0], b"more"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_new_id", [False, True], ids=["same topic ID", "new topic ID"])
+def test_a_group_resumes_at_its_offsets_after_a_restore(data: Path, tmp_path: Path, has_new_id: bool) -> None:
+    def consumer_of(kafka: Kafka) -> Consumer:
+        return Consumer({"bootstrap.servers": kafka.bootstrap_servers, "group.id": "shop"})
+
+    with running(tmp_path, "--data", str(data)) as broker, consumer_of(broker.kafka) as consumer:
+        broker.kafka.produce("orders", b"unread", partition=0)
+        consumer.commit(offsets=[TopicPartition("orders", 0, 1)], asynchronous=False)
+    old_id = (data / "1" / "orders-0" / "partition.metadata").read_text()
+    shutil.rmtree(data / "1" / METADATA)
+    with running(tmp_path, "--data", str(data)) as broker:
+        if has_new_id:
+            broker.kafka.topic("orders", partitions=len(VALUES))
+    recover("strays", "--data", data, "--execute")
+    with running(tmp_path, "--data", str(data)) as broker, consumer_of(broker.kafka) as consumer:
+        assert ((data / "1" / "orders-0" / "partition.metadata").read_text() != old_id) == has_new_id
+        assert broker.kafka.committed("shop") == {("orders", 0): 1}
+        consumer.assign([TopicPartition("orders", 0)])
+        assert consumer.poll(READY_S).value() == b"unread"
 
 
 @pytest.mark.slow
@@ -351,7 +374,7 @@ def test_two_blank_voters_wait_for_and_follow_a_running_survivor(trio: Trio) -> 
     for node in "23":
         shutil.rmtree(trio.home / node)
     trio.start(1)
-    trio.wait_for_log(1, "blumfeld recover quorum")
+    trio.wait_for_log(1, "Waiting for a leader of the metadata quorum")
     trio.start(2)
     trio.wait_for_log(2, "does not vote before it has heard from the controllers [3]")
     trio.start(3)

@@ -1,7 +1,10 @@
 """OffsetFetch, versions 1–10: return the committed offsets of groups (KIP-709).
 
-A null topic list requests all topics. Offsets of deleted topics remain until they expire, but version 10 omits them
-because it identifies topics by ID.
+A null topic list requests all topics.
+
+An offset outlives its topic if the group had no active coordinator at the deletion. A request by topic ID (version 10)
+does not return it. A request by name does, as in Apache Kafka, because an offset with another topic ID is also what a
+group resumes from after `blumfeld recover strays`.
 """
 
 from __future__ import annotations
