@@ -20,7 +20,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import math
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
@@ -418,7 +417,7 @@ class RaftDriver:
         if core is None or not core.may_vote:
             return None
         # A controller that starts late in a new cluster has the same restrictions, although it has lost nothing.
-        has_lost_log = self._storage.vote_floor != START or self._options.blank_voter_wait_ms == math.inf
+        has_lost_log = self._storage.vote_floor != START or self._options.blank_voter_wait_ms == float("inf")
         fix = "start the other controllers"
         if has_lost_log:
             fix += " or, if their data is lost, run `blumfeld recover quorum` on the node with the newest metadata"
