@@ -17,6 +17,8 @@ def test_a_restore_keeps_the_log_start_offset():
         suite.snapshot()
         suite.restore()
         for topic, start in starts.items():
-            assert kafka._run(kafka._connection.offsets(topic, EARLIEST)) == {0: start}
+            earliest = {"name": topic, "partitions": [{"partition_index": 0, "timestamp": EARLIEST}]}
+            response = client.send(ApiKey.LIST_OFFSETS, {"replica_id": -1, "topics": [earliest]})
+            assert response.topics[0].partitions[0].offset == start
             kafka.produce(topic, "water")
             assert [record.value.decode() for record in kafka.consume(topic)] == [*records[start:], "water"]
