@@ -60,7 +60,7 @@ SUBJECTS = {
         tests=(
             "tests/control/endpoints/test_*.py",
             "tests/testing/isolation/test_*.py",
-            "tests/testing/test_consumer_reads.py",
+            "tests/testing/test_consumer_read*.py",
         ),
     ),
     "verdict": Subject(
