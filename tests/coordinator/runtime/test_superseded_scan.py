@@ -1,4 +1,4 @@
-"""The scan for superseded batches reads every encoding of a record, and leaves whatever it cannot read to the replay."""
+"""The scan for superseded batches reads every encoding of a record, and leaves what it cannot read to the replay."""
 
 from struct import pack
 from types import SimpleNamespace

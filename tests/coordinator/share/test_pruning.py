@@ -11,6 +11,7 @@ from blumfeld.coordinator.share import records
 from blumfeld.coordinator.share.config import ShareStateConfig
 from blumfeld.coordinator.share.machine import ShareMachine
 from blumfeld.coordinator.share.state import ShareKey, ShareState
+from blumfeld.protocol.batch import HEADER_SIZE
 from blumfeld.protocol.messages.write_share_group_state import WriteShareGroupStateRequest
 from tests.coordinator.group.harness import CapturedResponse, MachineTimers
 
@@ -96,3 +97,37 @@ def test_snapshots_are_renewed_after_the_clock_is_set_back():
     for _ in range(2):
         coordinator.advance(ShareStateConfig().snapshot_interval_ms)
     assert coordinator.start == 1
+
+
+SNAPSHOT = records.snapshot(key(0), ShareState(0, 1))
+SNAPSHOT_BYTES = HEADER_SIZE + len(SNAPSHOT.key_bytes) + len(SNAPSHOT.value_bytes)
+
+
+@pytest.mark.parametrize(("partitions", "allowed"), [(1, 10), (9, 10), (11, 11), (20, 20)])
+def test_each_pruning_begins_when_the_history_exceeds_both_the_minimum_and_the_live_state(
+    monkeypatch, partitions, allowed
+):
+    monkeypatch.setattr(share_machine, "MIN_HISTORY_BYTES", 10 * SNAPSHOT_BYTES)
+    coordinator = initialized(partitions)
+    histories = []
+    for _ in range(3):
+        start, written = coordinator.start, 0
+        while coordinator.start == start:
+            for _ in range(5):
+                coordinator.advance(share_machine.SLICE_INTERVAL_MS)
+            if coordinator.start == start:
+                coordinator.execute(Decision([SNAPSHOT]))
+                written += 1
+        assert len(coordinator.log) - coordinator.start == partitions
+        histories.append(written)
+    assert histories == [max(11 - partitions, 0), allowed + 1, allowed + 1]
+
+
+def test_an_early_pruning_starts_at_once_and_renews_each_snapshot_once_in_slices():
+    coordinator = initialized(20)
+    coordinator.now_ms, sizes = 5, []
+    for delay_ms in (0, 9, 1, 10, 10):
+        coordinator.advance(delay_ms)
+        sizes.append((coordinator.start, len(coordinator.log)))
+    assert sizes == [(0, 27), (0, 27), (0, 34), (0, 40), (20, 40)]
+    assert {(state.snapshot_epoch, state.written_ms) for state in coordinator.machine.states.values()} == {(1, 5)}

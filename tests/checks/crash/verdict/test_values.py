@@ -1,0 +1,36 @@
+"""The comparisons of two values on which the rules for changed fields rest."""
+
+import pytest
+
+from blumfeld.checks.crash.verdict.dead_letters import words
+from blumfeld.checks.crash.verdict.expectation import Cell
+from blumfeld.checks.crash.verdict.values import Change
+from tests.checks.crash.verdict.models import effect
+
+
+@pytest.mark.parametrize(
+    ("clean", "actual", "has_counted"),
+    [
+        ("0", "1", True),
+        ("1", "2", True),
+        ("0.1s", "1.6s", True),
+        ("0", "-3", True),
+        ("try 1 of 5", "try 2 of 5", True),
+        ("of 5, try 1", "of 5, try 2", True),
+        ("1.1", "2", False),
+        ("2", "3", False),
+        ("1", "0", False),
+        ("1", "1.0", False),
+        ("1", "-1", False),
+        ("try 1", "step 2", False),
+        ("1", "2 of 3", False),
+        ("new", "old", False),
+    ],
+)
+def test_a_count_starts_at_about_zero_and_moves_away_from_it(clean, actual, has_counted):
+    before, after = (effect("out", {"n": value}) for value in (clean, actual))
+    assert Change(Cell("out", None), before, after, frozenset(["value.n"])).has_counted("value.n") == has_counted
+
+
+def test_words_end_at_a_separator_a_digit_or_a_change_of_case():
+    assert words(["ordersDLQ-2", "HTTPError_x9y", "größe"]) == {"orders", "dlq", "http", "error", "x", "y", "größe"}
