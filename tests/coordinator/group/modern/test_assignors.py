@@ -92,6 +92,7 @@ def _format_assignment(own: Assignment) -> str:
     return ",".join(f"{int.from_bytes(t, 'big')}:{'.'.join(map(str, p))}" for t, p in sorted(own.items()))
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("name", ASSIGNORS)
 @pytest.mark.parametrize("seed", range(60))
 def test_every_partition_has_one_owner_and_the_load_is_balanced(name: str, seed: int) -> None:
