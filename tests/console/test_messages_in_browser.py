@@ -48,17 +48,17 @@ async def test_search_continues_automatically(browser: Browser, kafka: Kafka, mo
     kafka.produce(name, "a needle", *(f"hay {number}" for number in range(3000)))
     for _ in range(5):
         kafka.produce(name, *(f"hay {number}" for number in range(3000)))
-    kafka.produce(name, b"\0\0\0\0\1\x0e")
+    kafka.produce(name, b"\0\0\0\0\1 an encoded needle")
     monkeypatch.setattr(search, "SCAN_TIME_S", 0)
     page = await browser.open(f"/topics/{name}/messages")
     await page.keyboard.press("/")
     await page.keyboard.type("needle")
     await page.keyboard.press("Enter")
-    await page.get_by_text("1 matched. 18,002 of 18,002 scanned").wait_for()
+    await page.get_by_text("2 matched. 18,002 of 18,002 scanned").wait_for()
     assert await page.get_by_text("could not decode").count() == 1, "the notice of the first page stays"
-    assert await page.locator("#records tbody tr").count() == 1
-    await page.locator("#records summary").click()
-    assert await page.locator("#records pre").inner_text() == "a needle"
+    assert await page.locator("#records tbody tr").count() == 2
+    await page.locator("#records summary").last.click()
+    assert await page.locator("#records pre").last.inner_text() == "a needle"
 
 
 async def test_topic_opens_on_highlighted_records_with_search_and_columns(browser: Browser, kafka: Kafka) -> None:
