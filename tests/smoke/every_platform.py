@@ -90,11 +90,14 @@ def test_the_installed_package_is_tested():
     assert "site-packages" in blumfeld.__file__
 
 
-def test_the_fixture_example_of_the_readme(kafka):
-    blocks = re.findall(r"```python\n(.*?)```", Path(__file__).with_name("README.md").read_text("utf-8"), re.DOTALL)
+def test_the_fixture_example_of_the_readme(kafka, tmp_path, monkeypatch):
+    readme = Path(__file__).with_name("README.md").read_text("utf-8")
+    files = dict(re.findall(r"```python\n# (\w+\.py)\n(.*?)```", readme, re.DOTALL))
+    (tmp_path / "kitchen.py").write_text(files["kitchen.py"])
+    monkeypatch.chdir(tmp_path)
     names = {}
-    exec(next(block for block in blocks if "(kafka):" in block), names)
-    next(function for name, function in names.items() if name.startswith("test_"))(kafka)
+    exec(files["test_kitchen.py"], names)
+    names["test_an_order_is_served"](kafka)
 
 
 def test_the_commands_of_the_readme_and_the_console(tmp_path):

@@ -99,8 +99,9 @@ def test_a_cluster_stops_under_gevent():
 
 
 def test_the_fixture_example_of_the_readme_under_gevent(tmp_path):
-    blocks = re.findall(r"```python\n(.*?)```", Path(__file__).with_name("README.md").read_text("utf-8"), re.DOTALL)
-    (tmp_path / "test_readme.py").write_text(next(block for block in blocks if "(kafka):" in block))
+    readme = Path(__file__).with_name("README.md").read_text("utf-8")
+    for name, block in re.findall(r"```python\n# (\w+\.py)\n(.*?)```", readme, re.DOTALL):
+        (tmp_path / name).write_text(block)
     command = [sys.executable, "-m", "gevent.monkey", "--module", "pytest"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -100,8 +100,15 @@ def examples(page: Path) -> list[str]:
     return re.findall(r"^```python\n(?!# \S+\.py\n)(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL)
 
 
+def named_files(page: Path) -> dict[str, str]:
+    """Return the blocks that start with `# FILE` by name, unless the page's own `pytest` commands run them."""
+    text = page.read_text()
+    blocks = re.findall(r"^```\w*\n(# (\S+\.\w+)\n.*?)^```$", text, re.MULTILINE | re.DOTALL)
+    return {} if "\n$ pytest" in text else {name: block for block, name in blocks}
+
+
 def main(page: str) -> None:
-    """Run each example from its own file, tests in one pytest run, and exit with the number of failed runs."""
+    """Run all examples in one directory, the tests in one pytest run, and exit with the number of failed runs."""
     failed = 0
     with tempfile.TemporaryDirectory() as scratch:
         broker = BrokerProcess(["up"], ready_file=f"{scratch}/ready", log_file=f"{scratch}/log")
@@ -110,6 +117,8 @@ def main(page: str) -> None:
             broker.wait_ready(PATIENCE_S)
             home = Path(scratch, "home")
             home.mkdir()
+            for name, block in named_files(Path(page)).items():
+                (home / name).write_text(block)
             runs = [["-m", "pytest", "-q"]]
             for number, example in enumerate(examples(Path(page))):
                 is_test = re.search(r"^(async )?def test_", example, re.MULTILINE)

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.helpers.own_network import has_network_namespaces, in_network_namespace
-from tests.testing.examples import PATIENCE_S, assert_shows, examples, shell_steps
+from tests.testing.examples import PATIENCE_S, assert_shows, examples, named_files, shell_steps
 
 ROOT = Path(__file__).parents[2]
 GUIDES = ROOT / "docs" / "guides"
@@ -26,6 +26,9 @@ def test_python_examples_run_as_printed(page: Path) -> None:
     command = in_network_namespace(sys.executable, "-m", "tests.testing.examples", str(page))
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=PATIENCE_S * 2)
     assert done.returncode == 0, done.stdout + done.stderr
+    if page.name == "README.md":
+        assert list(named_files(page)) == ["kitchen.py", "test_kitchen.py"]
+        assert "\n2 passed in " in done.stdout, done.stdout
 
 
 @pytest.fixture

@@ -13,7 +13,22 @@ from tests.testing.pytest_runs import run
 
 pytestmark = pytest.mark.slow
 
-README = Path(__file__).parents[3] / "README.md"
+SINGLE_BROKER_TEST = """
+import pytest
+
+def test_orders(kafka):
+    topic = kafka.topic("orders", partitions=3)
+    kafka.produce(topic, "two coffees", key="table 4")
+    kafka.assert_produced(topic, "two coffees", key="table 4")
+"""
+CLUSTER_TEST = """
+@pytest.mark.kafka(brokers=3)
+def test_orders_survive_a_broker_failure(kafka):
+    topic = kafka.topic("orders")
+    kafka.produce(topic, "two coffees")
+    kafka.cluster.brokers[kafka.leaders(topic)[0]].kill()
+    kafka.assert_produced(topic, "two coffees", timeout=30)
+"""
 PLUGINS = [f"-p{name}" for name in ("fakefs", "pook", "recording", "respx", "time_machine")]
 CONFTEST = """
     from unittest import mock
@@ -61,20 +76,18 @@ MOCKS = [
 ]
 
 
-def readme_tests(*orders: list[str], only_first: bool = False) -> str:
-    """Return the README's tests, once for each list of fixtures."""
-    source = re.search(r"## Test with pytest.*?```python\n(.*?)```", README.read_text(encoding="utf-8"), re.DOTALL)[1]
-    assert source.count("(kafka):") == 2
-    source = source.partition("@pytest.mark.kafka")[0] if only_first else source
+def sample_tests(*orders: list[str], only_first: bool = False) -> str:
+    """Return the two sample tests, once for each list of fixtures."""
+    source = SINGLE_BROKER_TEST if only_first else SINGLE_BROKER_TEST + CLUSTER_TEST
     return "\n".join(source.replace("(kafka):", f"_{n}({', '.join(order)}):") for n, order in enumerate(orders))
 
 
-def test_the_readme_passes_beside_the_mocking_libraries(tmp_path: Path) -> None:
+def test_the_samples_pass_beside_the_mocking_libraries(tmp_path: Path) -> None:
     """The brokers start under all mocks together. The quicker test then also runs beside each mock alone."""
     first, second = ([name for name in MOCKS if name != other] for other in ("frozen", "travelled"))  # they conflict
-    together = readme_tests([*first, "kafka"], ["kafka", *second])
+    together = sample_tests([*first, "kafka"], ["kafka", *second])
     together = together.replace("def test", "@pytest.mark.vcr\ndef test")
-    alone = readme_tests(*(order for name in MOCKS for order in ([name, "kafka"], ["kafka", name])), only_first=True)
+    alone = sample_tests(*(order for name in MOCKS for order in ([name, "kafka"], ["kafka", name])), only_first=True)
     output = run(tmp_path, *PLUGINS, conftest=CONFTEST, test_a=together, test_b=alone)
     assert f"{4 + 2 * len(MOCKS)} passed" in output
 
@@ -82,9 +95,9 @@ def test_the_readme_passes_beside_the_mocking_libraries(tmp_path: Path) -> None:
 @pytest.mark.full
 @pytest.mark.parametrize("is_first", [True, False])
 @pytest.mark.parametrize("name", MOCKS)
-def test_the_readme_passes_twice_beside_one_library(name: str, is_first: bool, tmp_path: Path) -> None:
+def test_the_samples_pass_twice_beside_one_library(name: str, is_first: bool, tmp_path: Path) -> None:
     order = [name, "kafka"] if is_first else ["kafka", name]
-    assert "4 passed" in run(tmp_path, *PLUGINS, conftest=CONFTEST, test_a=readme_tests(order, order))
+    assert "4 passed" in run(tmp_path, *PLUGINS, conftest=CONFTEST, test_a=sample_tests(order, order))
 
 
 def test_faults_security_and_the_registry_work_under_mocks(tmp_path: Path) -> None:
@@ -132,7 +145,7 @@ def test_a_report_that_cannot_be_collected_does_not_end_the_session(tmp_path: Pa
 
 def test_blocked_sockets_name_the_option_that_allows_them(tmp_path: Path) -> None:
     arguments = ["-p", "socket", "--disable-socket"]
-    output = run(tmp_path, *arguments, test_a=readme_tests(["kafka"], only_first=True), code=1)
+    output = run(tmp_path, *arguments, test_a=sample_tests(["kafka"], only_first=True), code=1)
     option = re.search(r"Run pytest with (\S+),", output)[1]
     assert "1 passed" in run(tmp_path, *arguments, option)
 
