@@ -54,13 +54,24 @@ def assert_written_once(command: str, directory: Path, printed: str = "", **envi
     assert [(fault["api"], fault["times"], fault["done"]) for fault in json.loads(output[1])] == [("PRODUCE", 1, 1)]
 
 
+def control_port_commands() -> list[str]:
+    """Return the page's first `curl` command, one for each row of its table, and its `blumfeld fault` command."""
+    page = CONTROL_PORT.read_text()
+    (example,) = re.findall(r"^\$ (curl \$CONTROL/.*)", page, re.MULTILINE)
+    rows = re.findall(r"^\| `(GET|POST) (\S+)` \| (?:`(.*?)` )?\|", page, re.MULTILINE)
+    assert len(rows) == len(re.findall(r"^\| `(?:GET|POST) ", page, re.MULTILINE)) > 0
+    requests = [
+        f'curl -X {method} "$CONTROL/{path}"' + (f" -d '{body}'" if body else "") for method, path, body in rows
+    ]
+    (command,) = re.findall(r"`(blumfeld fault add .*?)`", page)
+    return [example, *requests, command]
+
+
 @pytest.mark.slow
 def test_curl_recipe(tmp_path: Path) -> None:
     """Only the `links/cut` line fails, because a single broker has no link to cut."""
     if shutil.which("curl") is None:
         pytest.skip("needs curl")
-    (block,) = re.findall(r"^```console\n(\$ curl .*?)^```$", CONTROL_PORT.read_text(), re.MULTILINE | re.DOTALL)
-    lines = [line.removeprefix("$ ") for line in block.splitlines()]
     with Cluster(data=tmp_path / "data") as cluster:
         # librdkafka can deadlock if close() finds an assignment that no poll() has handled.
         consumer = KafkaConsumer(
@@ -72,7 +83,7 @@ def test_curl_recipe(tmp_path: Path) -> None:
         )
         home = os.path.dirname(sys.executable)
         environment = {**os.environ, "CONTROL": str(cluster.control().url), "PATH": f"{home}:{os.environ['PATH']}"}
-        for line in lines:
+        for line in control_port_commands():
             done = subprocess.run(line, shell=True, cwd=tmp_path, env=environment, capture_output=True, text=True)
             assert done.returncode == 0, done.stderr
             assert ('{"error"' in done.stdout) == ("links/cut" in line), (line, done.stdout)

@@ -6,7 +6,9 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/**/README.md")])
+PAGES = sorted(
+    page for pattern in ("*.md", "docs/**/*.md", "examples/**/README.md", "tests/*.md") for page in ROOT.glob(pattern)
+)
 MODULES = [
     f"/{path.relative_to(ROOT)}" for name in ("blumfeld", "tests", "bench") for path in (ROOT / name).rglob("*.py")
 ]
