@@ -17,4 +17,4 @@ class NotChecked(Exception):
 
 
 class OriginalReached(Exception):
-    """The service has reached the original database of `--postgres`. This ends the crash test, without a verdict."""
+    """The service has reached the original database of `--postgres`. This ends the crash test with exit code 1."""

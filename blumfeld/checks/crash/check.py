@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
-from blumfeld.checks.crash import NotChecked, clean_runs, findings, hints
+from blumfeld.checks.crash import NotChecked, OriginalReached, clean_runs, findings, hints
 from blumfeld.checks.crash.baseline import Baseline, Service
 from blumfeld.checks.crash.broker import Broker
 from blumfeld.checks.crash.held_dead_letter import repeat_with_held_topic
@@ -177,7 +177,8 @@ class Check:
             if needed is None:
                 return run, outcomes
             self._tried.add(needed)
-            with suppress(NotChecked):  # the outcome then stays unknown, and says which run it lacks
+            # The outcome then stays unknown, and says which run it lacks. The next check finds a changed original again.
+            with suppress(NotChecked, OriginalReached):
                 if needed == "repeat":
                     repeat = self._run(f"{label} again", drive).result
                 elif needed == "restart":

@@ -83,6 +83,7 @@ class Report:
     Attributes:
         notes: Pairs of a scenario and a text.
         masks: Pairs of a place and the path of a field.
+        has_reached_original: Whether the original database of `--postgres` was used.
     """
 
     findings: list[Finding] = field(default_factory=list)
@@ -90,6 +91,7 @@ class Report:
     checked: dict[str, None] = field(default_factory=dict)
     notes: dict[tuple[str, str], None] = field(default_factory=dict)
     masks: Sequence[tuple[str, str]] = ()
+    has_reached_original: bool = False
 
     def add_finding(self, new: Finding) -> None:
         """Add a finding, or merge it into the one of its kind from the scenario's run for another topic."""
@@ -117,8 +119,18 @@ class Report:
         for name in [name for name in scenarios if name not in done] or scenarios[-1:]:
             self.add_gap(name, reason)
 
+    def keep_only_findings(self, scenarios: Sequence[str], reason: str) -> None:
+        """Record that the original database was used. Effects in it were not seen, so no scenario has passed."""
+        self.has_reached_original = True
+        self.checked, self.gaps = dict.fromkeys(finding.scenario for finding in self.findings), []
+        self.abandon(
+            scenarios, reason + ". If an effect went to the original, its finding is false" * bool(self.findings)
+        )
+
     def exit_code(self, *, is_strict: bool) -> int:
         """Return the command's exit code."""
+        if self.has_reached_original:
+            return 1
         if self.findings:
             return FINDINGS_EXIT_CODE
         return 1 if not self.checked or (is_strict and any(gap.applies for gap in self.gaps)) else 0

@@ -56,7 +56,8 @@ def junit_xml(report: Report, *, is_strict: bool) -> str:
             failure = SubElement(case, "failure", type=found[0].kind, message=printable(found[0].summary))
             failure.text = "\n".join(line for finding in found for line in finding.lines([name]))
         elif gaps:
-            is_error = not report.checked or (is_strict and any(gap.applies for gap in gaps))
+            is_required = is_strict and any(gap.applies for gap in gaps)
+            is_error = is_required or not report.checked or report.has_reached_original
             SubElement(case, "error" if is_error else "skipped", message=printable("; ".join(g.reason for g in gaps)))
     suite.set("tests", str(len(suite)))
     for attribute, tag in ("failures", "failure"), ("errors", "error"), ("skipped", "skipped"):

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from blumfeld.checks.crash.check import Check
 
 TIMEOUT_S: Final = 30.0
+_EXIT_SIGNALS: Final = [number for number in signal.Signals if number.name in ("SIGINT", "SIGTERM", "SIGHUP")]
 _BROKER_OPTIONS: Final = ("port", "seed_file", "registry_at", "settings", "as_version", "users", "sasl", "tls")
 _DEPENDENCY_OPTIONS: Final = ("postgres", "http", "http_response", "dependency", "allow_remote", "ignore_table")
 _DEFAULT_SETTINGS: Final = ("num.partitions=2", "group.consumer.session.timeout.ms=45000")
@@ -190,7 +191,6 @@ def command(
     from blumfeld.checks.crash import OriginalReached
     from blumfeld.checks.crash.baseline import Service
     from blumfeld.checks.crash.check import Check
-    from blumfeld.checks.crash.report import Report
     from blumfeld.checks.crash.report_directory import ReportDirectory
     from blumfeld.cli.common.option_values import parse_pair
     from blumfeld.cli.servers import crash_test_setup as setup
@@ -215,7 +215,7 @@ def command(
         directory = ReportDirectory(report_path) if report_path else None
     except OSError as error:
         raise click.BadParameter(f"cannot write {error.filename}: {error.strerror}", param_hint="--report") from None
-    for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
+    for number in _EXIT_SIGNALS:
         signal.signal(number, _exit_once)
     with tempfile.TemporaryDirectory(prefix="blumfeld-") as temp_dir, asyncio.Runner() as runner:
         tools = install_client_tools(os.path.join(temp_dir, "bin"), os.environ)
@@ -234,13 +234,14 @@ def command(
         )
         report = check.report
         try:
-            check.run()
-            _check_originals(check)
+            try:
+                check.run()
+            finally:
+                _check_originals(check)
             code: object = report.exit_code(is_strict=strict)
         except OriginalReached as reached:
             check.show("stopped\n")
-            report = Report(notes=report.notes)  # effects in the original were not seen, so no result is reliable
-            report.abandon(selected, service.redact(str(reached)))
+            report.keep_only_findings(selected, service.redact(str(reached)))
             code = report.exit_code(is_strict=strict)
         except SystemExit as signalled:
             check.show("interrupted\n")
@@ -256,7 +257,7 @@ command.params[-1:-1] = [option for option in run.command.params if option.name 
 
 
 def _check_originals(check: Check) -> None:
-    """Raise `OriginalReached` if the last run has written to an original database."""
+    """Raise `OriginalReached` if an original database has changed or no longer exists."""
     from blumfeld.checks.crash import NotChecked
     from blumfeld.checks.crash.report import CLEAN
 
@@ -275,7 +276,7 @@ def _show(text: str, *, err: bool) -> None:
 
 def _exit_once(number: int, frame: FrameType | None) -> None:
     """Exit through the code that stops the service, which a second signal must not interrupt."""
-    for other in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
+    for other in _EXIT_SIGNALS:
         signal.signal(other, lambda *_: None)
     sys.exit(run.SIGNALLED + number)
 

@@ -60,6 +60,19 @@ def test_what_was_not_checked_sets_the_last_line_the_exit_code_and_the_xml(check
         assert (suite.get("errors"), suite.get("skipped")) == (str(code), str(len(gaps) - code))
 
 
+@pytest.mark.parametrize("scenarios", [["sigterm", "outage"], ["outage"]])
+def test_a_write_to_the_original_keeps_the_findings_and_exit_code_1_but_no_pass(scenarios):
+    report = report_of(lost("outage", "ignored-error"))
+    report.checked |= dict.fromkeys(scenarios)
+    report.keep_only_findings(scenarios, "the original was written to")
+    text = "\n".join(report.lines())
+    assert "lost in outage" in text
+    assert f"Not checked ({scenarios[0]}): the original was written to" in text
+    assert (report.exit_code(is_strict=False), list(report.checked)) == (1, ["outage"])
+    (suite,) = ElementTree.fromstring(junit_xml(report, is_strict=False))
+    assert (suite.get("failures"), suite.get("errors")) == ("1", str(len(scenarios) - 1))
+
+
 def test_any_output_of_a_service_is_valid_in_the_xml():
     report = report_of(lost("outage", "ignored-error", output=["</failure>&\x00\x1b\uffff"]))
     assert report.exit_code(is_strict=True) == 3

@@ -5,7 +5,8 @@ that database wait before its first statement, and undoes the rename when the co
 also stops the user's own tools, so it is short, and `WriteWatch` covers the remaining time.
 
 Invariants:
-- No statement commits the rename.
+- The rename is never committed, unless the same transaction has undone it.
+- A DROP DATABASE that waits for the lock does not succeed when `release` ends it, whichever role has sent it.
 - A waiting session alone never fails a run, because it may be a health check.
 - A session is ended only while it waits for the lock, and only if it may be from one of the user's commands.
 - The methods raise `psycopg.Error`.
@@ -15,7 +16,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection
-from contextlib import closing, suppress
+from contextlib import suppress
 from typing import Any, Final
 
 import psycopg
@@ -25,6 +26,8 @@ MAX_LOGIN_S: Final = 1.5
 """The time after which a connection that has no session is taken to be waiting for the lock."""
 MAX_EXIT_S: Final = 2.0
 """The time that the sessions of a killed service get to end, which is when they report their last writes."""
+MAX_REFUSAL_S: Final = 10.0
+"""The time that the waiting statements of other roles get to fail."""
 COLLECTOR_DELAY_S: Final = 0.6
 """The age that statistics can have before PostgreSQL 15."""
 POLL_S: Final = 0.05
@@ -38,7 +41,14 @@ _WAITING: Final = """
     where not granted and datname = %s
         and pid not in (select pid from pg_stat_activity where starts_with(application_name, %s))
 """
-_ADMITTED: Final = "select pid from pg_stat_activity where datname is not null"
+# The statements that would change the locked database, such as DROP DATABASE or REVOKE. Copying it takes a ShareLock.
+_CHANGING: Final = """
+    select distinct pid from pg_stat_activity join pg_locks using (pid)
+    where datname is not null and not starts_with(application_name, %s) and %s = any(pg_blocking_pids(pid))
+        and ((relation = 'pg_database'::regclass and mode = 'RowExclusiveLock')
+            or (classid = 'pg_database'::regclass and mode <> 'ShareLock' and not granted))
+"""
+_UNFINISHED: Final = "select from pg_locks where pid = any(%s) and 'pg_database'::regclass in (relation, classid)"
 # A client that is still authenticating is only in pg_locks. Left out are autovacuum, other crash tests, and clients
 # that wait for any locked database.
 _CLIENTS: Final = """
@@ -53,7 +63,7 @@ _DELAYED: Final = """
     where starts_with(datname, %s) and wait_event = 'transactionid' and %s = any(pg_blocking_pids(pid))
 """
 _DATABASE_WRITES: Final = """
-    select datid, tup_inserted + tup_updated + tup_deleted from pg_stat_database where datname = %s
+    select tup_inserted + tup_updated + tup_deleted from pg_stat_database where datname = %s
 """
 _TABLE_WRITES: Final = """
     select relid, case when schemaname = 'pg_catalog' then 'the schema' else 'the table ' || relid::regclass end,
@@ -76,6 +86,7 @@ class ConnectionLock:
 
     def __init__(self, admin: psycopg.Connection[Any], database: str, prefix: str, owner: str) -> None:
         self._admin, self._database, self._names = admin, database, {"prefix": prefix, "owner": owner}
+        self._locked_name = Identifier(f"{owner}_lock")
         self._holder: psycopg.Connection[Any] | None = None
         self._earlier_clients: set[int] = set()
         self._earlier_waiting: set[int] = set()
@@ -91,15 +102,17 @@ class ConnectionLock:
         self._holder = holder
         holder.execute(_NO_TIMEOUTS)
         rename = SQL("begin; alter database {} rename to {}")
-        holder.execute(rename.format(Identifier(self._database), Identifier(f"{self._names['owner']}_lock")))
+        holder.execute(rename.format(Identifier(self._database), self._locked_name))
         self._earlier_clients = self._clients()
 
     def release(self) -> None:
-        """Let the waiting sessions continue."""
-        holder, self._holder = self._holder, None
-        if holder is not None:
-            with closing(holder), suppress(psycopg.Error):  # `with holder` would commit
-                holder.execute("rollback")
+        """Cancel the waiting statements that would change the database, and let the other sessions continue."""
+        if self._holder is not None:
+            with suppress(psycopg.Error):  # after a signal, the lock stays until the next call
+                self._cancel_changes(self._holder)
+                self._holder.execute("rollback")
+            self._holder.close()
+            self._holder = None
 
     def waiting(self) -> set[int]:
         """Return the backend PIDs of the sessions that wait."""
@@ -116,11 +129,6 @@ class ConnectionLock:
             self._earlier_waiting |= new
             if is_pinging():
                 self._end_sessions(new)
-
-    def cancel_statements(self) -> None:
-        """End the sessions in which a statement such as DROP DATABASE waits. It would run even without its client."""
-        if waiting := self.waiting():
-            self._end_sessions(waiting & {pid for (pid,) in self._admin.execute(_ADMITTED)})
 
     def delays_copy(self) -> bool:
         """Return whether a session on a copy waits for the lock's transaction, as one that creates a slot does."""
@@ -141,6 +149,32 @@ class ConnectionLock:
         self._opened_s = {connection: self._opened_s.get(connection, now_s) for connection in list_connections()}
         surplus = sorted(self._opened_s.values())[admitted:]
         return now_s - surplus[0] if surplus else None
+
+    def _cancel_changes(self, holder: psycopg.Connection[Any]) -> None:
+        """End the sessions in which a statement such as DROP DATABASE waits. It would run even without its client."""
+        arguments = self._names["prefix"], holder.info.backend_pid
+        self._end_sessions([pid for (pid,) in self._admin.execute(_CHANGING, arguments)])
+        if of_other_roles := [pid for (pid,) in self._admin.execute(_CHANGING, arguments)]:
+            self._unlock_as_template(holder, of_other_roles)
+
+    def _unlock_as_template(self, holder: psycopg.Connection[Any], pids: list[int]) -> None:
+        """Make the statements fail whose sessions the user may not end.
+
+        Not even a superuser can drop a template, so the database is one until these statements have had their turn.
+        The commit also fails those that wait to update its row in pg_database.
+        """
+        find = "select oid, datistemplate from pg_database where datname = %s"
+        [(oid, was_template)] = self._admin.execute(find, (self._database,))
+        unlock = SQL("alter database {0} rename to {1}; alter database {1} is_template true; commit")
+        try:
+            holder.execute(unlock.format(self._locked_name, Identifier(self._database)))
+            deadline_s = time.monotonic() + MAX_REFUSAL_S
+            while holder.execute(_UNFINISHED, (pids,)).rowcount and time.monotonic() < deadline_s:
+                time.sleep(POLL_S)
+        finally:
+            holder.close()  # after a failure or a signal, its transaction would block the next statement
+            [(name,)] = self._admin.execute("select datname from pg_database where oid = %s", (oid,))
+            self._admin.execute(SQL("alter database {} is_template {}").format(Identifier(name), was_template))
 
     def _end_sessions(self, pids: Collection[int]) -> None:
         for pid in pids:
@@ -167,14 +201,12 @@ class WriteWatch:
         self, admin: psycopg.Connection[Any], database: str, connect: Callable[[], psycopg.Connection[Any]]
     ) -> None:
         self._admin, self._database, self._connect = admin, database, connect
-        self._oid, self._total = self._read_total()
+        self._total = self._read_total()
         self._tables = self._read_tables()
 
     def changes(self) -> list[str]:
         """Return what was written since the watch began, such as `the table orders`. Call it while no service runs."""
-        oid, total = self._read_total()
-        if oid != self._oid:
-            return ["it was dropped or renamed"]
+        total = self._read_total()
         if total == self._total:
             return []
         tables = self._read_tables()
@@ -191,9 +223,9 @@ class WriteWatch:
         if self._admin.info.server_version < 150_000:
             time.sleep(COLLECTOR_DELAY_S)
 
-    def _read_total(self) -> tuple[int, int]:
-        """Return the database's OID and its count of written rows, or zeros if it does not exist."""
-        return self._admin.execute(_DATABASE_WRITES, (self._database,)).fetchone() or (0, 0)
+    def _read_total(self) -> int:
+        """Return the database's count of written rows, or 0 if it does not exist."""
+        return sum(count for (count,) in self._admin.execute(_DATABASE_WRITES, (self._database,)))
 
     def _read_tables(self) -> dict[tuple[int, str], int]:
         with self._connect() as connection:

@@ -4,7 +4,7 @@ The original is copied once, to a template, and each run copies that template. A
 rows, even if someone opens the original meanwhile.
 
 Invariants:
-- No statement changes the original. `original.py` keeps the service from doing so.
+- No statement changes the original's data. `original.py` keeps the service from doing so.
 - A database is dropped only if this object has created it, or if it is an abandoned copy. Such a copy has a comment
   that repeats its random name, it has no session, and the session that created it has ended.
 """
@@ -52,7 +52,7 @@ _READER_SETTINGS: Final = """
     set session characteristics as transaction isolation level repeatable read, read only
 """
 _ORIGINAL: Final = """
-    select pg_database_size(d.oid), r.rolname, r.rolsuper or r.rolcreatedb,
+    select d.oid, pg_database_size(d.oid), r.rolname, r.rolsuper or r.rolcreatedb,
         d.datistemplate or pg_has_role(d.datdba, 'usage')
     from pg_database d, pg_roles r where d.datname = %s and r.rolname = current_user
 """
@@ -83,6 +83,7 @@ class Postgres:
     _admin: psycopg.Connection[Any]
     _reader: psycopg.Connection[Any]
     _tables: Tables
+    _original_oid: int | None = None
     _lock: ConnectionLock | None = None
     _watch: WriteWatch | None = None
 
@@ -190,7 +191,7 @@ class Postgres:
     def close(self) -> None:
         """Unlock the original, and drop the copies."""
         with self._cleanup, self._run_cleanup:
-            self._unlock_after_run()
+            self.unlock()
 
     # --- The original ---
 
@@ -251,30 +252,30 @@ class Postgres:
     def unlock(self) -> None:
         """Let clients connect to the original again. The service must not be waiting for it."""
         if self._lock:
+            with suppress(psycopg.Error):
+                while self._admin.pgconn.get_result():  # a statement that a signal has interrupted blocks all others
+                    pass
             self._lock.release()
 
-    def _unlock_after_run(self) -> None:
-        """Cancel what a killed service, probe or reset has left waiting, such as DROP DATABASE, and then unlock."""
-        if self._lock:
-            with suppress(psycopg.Error):
-                self._lock.cancel_statements()
-        self.unlock()
-
     def require_unchanged(self, *, is_final: bool) -> None:
-        """Unlock the original, and raise `OriginalReached` if it was written to. No service may be running."""
-        self._unlock_after_run()
-        if self._watch is None:
+        """Unlock the original, and raise `OriginalReached` if it has changed. No service may be running."""
+        self.unlock()
+        if self._lock is None:  # `open` has failed, so none of the user's commands has run
             return
         with self._explaining("check the original for writes"):
-            if is_final:
+            if self._watch and is_final:
                 self._watch.wait_for_statistics()
-            changes = self._watch.changes()
-        if changes:
-            raise OriginalReached(
-                f"the original database {self._original} was written to during the test ({', '.join(changes)}). "
-                f"Check its data. If another program did that, stop it. Otherwise the service, --probe or --reset "
-                f"does not always use the copy. {self._advice()}"
-            )
+            found = self._admin.execute("select oid from pg_database where datname = %s", (self._original,))
+            if found.fetchone() != (self._original_oid,):
+                change = "was dropped or renamed during the test"
+            elif self._watch and (written := self._watch.changes()):
+                change = f"was written to during the test ({', '.join(written)})"
+            else:
+                return
+        raise OriginalReached(
+            f"the original database {self._original} {change}. Check its data. If another program did that, stop it. "
+            f"Otherwise the service, --probe or --reset does not always use the copy. {self._advice()}"
+        )
 
     def _advice(self) -> str:
         return (
@@ -342,7 +343,7 @@ class Postgres:
         database = Identifier(self._original).as_string(self._admin)
         if not (row := self._admin.execute(_ORIGINAL, (self._original,)).fetchone()):
             raise self._error(f"the database does not exist. Create it with: CREATE DATABASE {database}")
-        size, user, may_create, may_copy = row
+        self._original_oid, size, user, may_create, may_copy = row
         if size > MAX_DATABASE_BYTES:
             raise self._error(
                 f"the database has {size >> 20} MiB, and the limit is {MAX_DATABASE_BYTES >> 20} MiB, because every "

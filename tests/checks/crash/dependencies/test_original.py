@@ -230,8 +230,77 @@ def test_a_drop_that_still_waits_when_the_run_ends_is_cancelled(postgres_server,
     assert sql(database_url, TABLES) == []
 
 
-@pytest.mark.parametrize("is_recreated", [False, True])
-def test_a_later_drop_of_the_original_is_noticed(postgres_server, database_url, is_recreated):
+def as_owner(url):
+    """Give a database to a new role that is no superuser, and return its URL for that role."""
+    name = name_of(url)
+    sql(url, f"create role {name} login createdb password '{PASSWORD}'; alter database {name} owner to {name}")
+    return url.replace("//shop:", f"//{name}:")
+
+
+def catalog_row(server, name):
+    columns = "oid, datname, datdba, datistemplate, datallowconn, datacl"
+    return sql(f"{server}/postgres", f"select ({columns})::text from pg_database where datname = '{name}'")
+
+
+@pytest.mark.parametrize("is_superuser", [False, True])
+@pytest.mark.parametrize(
+    ("statement", "ending"),
+    [
+        ("drop database {}", "close"),
+        ("drop database {}", "signal"),
+        ("drop database if exists {} with (force)", "unlock"),
+        ("alter database {} allow_connections false", "unlock"),
+        ("revoke connect on database {} from public", "close"),
+    ],
+)
+def test_a_waiting_statement_of_any_role_fails(postgres_server, database_url, statement, ending, is_superuser):
+    url, name = database_url if is_superuser else as_owner(database_url), name_of(database_url)
+    before = catalog_row(postgres_server, name)
+    with ThreadPoolExecutor() as pool, opened(url) as (copies, _):
+        change = pool.submit(sql, f"{postgres_server}/postgres", statement.format(name))
+        wait_until(lambda: waiting_count(postgres_server))
+        if ending == "unlock":
+            copies.unlock()
+        if ending == "signal":  # it leaves a result unread
+            copies._admin.pgconn.send_query(b"select 1")
+    assert isinstance(change.exception(), psycopg.Error)
+    assert catalog_row(postgres_server, name) == before
+
+
+def test_a_waiting_copy_of_the_original_is_not_cancelled(postgres_server, database_url):
+    name = name_of(database_url)
+    with ThreadPoolExecutor() as pool, opened(database_url):
+        copy = pool.submit(sql, f"{postgres_server}/postgres", f"create database {name}_other template {name}")
+        wait_until(lambda: waiting_count(postgres_server))
+    assert copy.result() == []
+
+
+def test_a_rename_by_another_role_is_noticed_and_leaves_no_template(postgres_server, database_url):
+    name = name_of(database_url)
+    with ThreadPoolExecutor() as pool, opened(as_owner(database_url)) as (copies, _):
+        pool.submit(sql, f"{postgres_server}/postgres", f"alter database {name} rename to {name}_old")
+        wait_until(copies.describe_waiting)
+        with pytest.raises(OriginalReached, match="dropped or renamed"):
+            copies.require_unchanged(is_final=True)
+    assert sql(f"{database_url}_old", "select datistemplate from pg_database where datname = current_catalog") == [
+        False
+    ]
+
+
+def test_an_interrupted_test_says_that_the_original_is_gone(postgres_server, database_url, tmp_path):
+    with crash_test(tmp_path, database_url, "never", DB_URL=database_url) as process:
+        wait_until((tmp_path / "starts").exists)
+        sql(database_url, "select 1")  # this waits until the lock has ended
+        sql(f"{postgres_server}/postgres", f"drop database {name_of(database_url)}")
+        process.terminate()
+        code, report = result(process)
+    assert (code, "was dropped or renamed" in report["not_checked"][0]["reason"]) == (1, True)
+
+
+@pytest.mark.parametrize(("is_recreated", "is_watched"), [(False, True), (True, True), (False, False)])
+def test_a_later_drop_of_the_original_is_noticed(postgres_server, database_url, is_recreated, is_watched, monkeypatch):
+    if not is_watched:
+        monkeypatch.setenv("PGOPTIONS", "-c track_counts=off")
     with opened(database_url) as (copies, _):
         copies.unlock()
         sql(f"{postgres_server}/postgres", f"drop database {name_of(database_url)}")
@@ -303,8 +372,8 @@ def test_a_user_who_cannot_lock_is_told_so_and_writes_are_noticed(database_url):
 
 def test_a_timeout_of_the_role_does_not_end_the_lock(postgres_server, database_url):
     name = name_of(database_url)
-    sql(database_url, f"create role {name} login createdb password '{PASSWORD}'; alter database {name} owner to {name}")
+    url = as_owner(database_url)
     sql(database_url, f"alter role {name} in database postgres set idle_in_transaction_session_timeout = 1")
-    with ThreadPoolExecutor() as pool, opened(database_url.replace("//shop:", f"//{name}:")) as (copies, _):
+    with ThreadPoolExecutor() as pool, opened(url) as (copies, _):
         pool.submit(sql, database_url, "select 1")
         wait_until(copies.describe_waiting)
