@@ -19,6 +19,13 @@ from blumfeld.checks.crash.dependencies.connection_strings import parse_connecti
 
 _HOST_VARIABLE: Final = re.compile(r"(.+?)(HOST|HOSTNAME|SERVER)", re.IGNORECASE)
 _DATABASE_SUFFIXES: Final = ("NAME", "DB", "DATABASE", "DBNAME", "DB_NAME", "DATABASE_NAME")
+_SERVICE_NAME: Final = re.compile(r"(APP|SERVICE)_+NAME", re.IGNORECASE)
+_POSTGRES: Final = re.compile(r"POSTG|PG|PSQL", re.IGNORECASE)
+_OTHER_SERVER: Final = re.compile(
+    r"(.*_)?(AMQP|CASSANDRA|CLICKHOUSE|COUCH|ELASTIC(SEARCH)?|INFLUX|KAFKA(?=_+$)|MARIA|MEMCACHED|MONGO|MSSQL|MYSQL"
+    r"|NEO4J|OPENSEARCH|ORACLE|RABBITMQ|REDIS|SMTP|SQL_?SERVER|VALKEY)(DB)?(_.*)?",
+    re.IGNORECASE,
+)
 
 
 @dataclass(frozen=True)
@@ -102,9 +109,17 @@ def _separate_variables(database: str, environment: Mapping[str, str]) -> Iterat
         port = prefix + spell("PORT")
         values = {host: environment[host], port: environment.get(port) or default_port}
         for name in (prefix + spell(suffix) for suffix in _DATABASE_SUFFIXES):
-            if environment.get(name) == database:
+            if environment.get(name) == database and (environment.get(port) or not _names_something_else(prefix, name)):
                 with suppress(ValueError):
                     yield DatabaseVariables(parse_address(f"{host}:{port}", values), name)
+
+
+def _names_something_else(prefix: str, variable: str) -> bool:
+    """Return whether a variable clearly names the service, or a database on another kind of server.
+
+    In doubt it does not, because a needless redirection breaks only a test, and a missed one can change the original.
+    """
+    return bool(_SERVICE_NAME.fullmatch(variable) or (_OTHER_SERVER.fullmatch(prefix) and not _POSTGRES.search(prefix)))
 
 
 def _credentials(variable: str, environment: Mapping[str, str]) -> dict[str, str]:

@@ -27,6 +27,13 @@ def redirected(environment, proxy_port=8000):
         "RDS_HOSTNAME RDS_PORT RDS_DB_NAME",
         "APP__DB__HOST APP__DB__PORT APP__DB__DBNAME",
         "db_host db_port db_name",
+        "STORE_HOST STORE_PORT STORE_NAME",
+        "SERVICE_HOST SERVICE_PORT SERVICE_DB",
+        "APP_DB_HOST APP_DB_PORT APP_DB_NAME",
+        "DB_SERVICE_HOST DB_SERVICE_PORT DB_SERVICE_NAME",
+        "REDISTRIBUTION_HOST REDISTRIBUTION_PORT REDISTRIBUTION_DB",
+        "MONGO_TO_PG_HOST MONGO_TO_PG_PORT MONGO_TO_PG_DB",
+        "KAFKA_SINK_HOST KAFKA_SINK_PORT KAFKA_SINK_DB",
     ],
 )
 def test_variables_with_one_prefix_lead_to_the_copy(names):
@@ -43,6 +50,24 @@ def test_variables_with_one_prefix_lead_to_the_copy(names):
 )
 def test_variables_for_another_database_are_kept(other):
     assert redirected(SEPARATE | other) == {}
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        "APP_HOST APP_PORT APP_NAME",
+        "service_host service_port service_name",
+        "MONGO_HOST MONGO_PORT MONGO_DB",
+        "MONGO_DB_HOST MONGO_DB_PORT MONGO_DB_NAME",
+        "SPRING_DATA_MONGODB_HOST SPRING_DATA_MONGODB_PORT SPRING_DATA_MONGODB_DATABASE",
+        "MYSQLHOST MYSQLPORT MYSQLDATABASE",
+    ],
+)
+def test_variables_of_the_service_or_another_server_are_kept_unless_they_have_the_port_of_the_database(names):
+    host, port, database = names.split()
+    environment = {host: "localhost", database: "shop"}
+    assert redirected(environment) == {}
+    assert redirected(environment | {port: "5432"})[database] == "copy"
 
 
 def test_three_variables_can_be_named():
