@@ -40,7 +40,7 @@ LOCK_WAIT_S: Final = 600
 MAINTENANCE_DATABASE: Final = "postgres"
 PREFIX: Final = "blumfeld_crash_test_"
 COMMENT: Final = "Temporary copy made by blumfeld crash-test: "
-_READINESS_ADVICE: Final = "If a script only waits for the server, replace its psql -c 'select 1' with pg_isready"
+_READINESS_ADVICE: Final = "A script can wait for the server with pg_isready, or with psql -c 'select 1' from the PATH"
 _CLIENT_SETTINGS: Final = ("user", "password", "passfile", "sslmode", "sslrootcert", "sslcert", "sslkey", "sslpassword")
 _SSL_MODES: Final = {"no-verify": "require", "verifyca": "verify-ca", "verifyfull": "verify-full"}
 """libpq's names for the modes of node-postgres and Npgsql."""
@@ -111,6 +111,11 @@ class Postgres:
     def unmatched_tables(self) -> list[str]:
         """The ignored names that no table has had so far. A service may create its tables when it starts."""
         return self._tables.unmatched
+
+    @property
+    def database_names(self) -> tuple[str, str]:
+        """The names of the original and of the current copy."""
+        return self._original, self._copies[-1]
 
     def open(self) -> list[str]:
         """Check the original, drop abandoned copies, make the template, and lock the original.

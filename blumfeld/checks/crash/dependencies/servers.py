@@ -14,9 +14,11 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
+from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Protocol
 
 from blumfeld.checks.crash import NotChecked
+from blumfeld.checks.crash.dependencies import psql
 from blumfeld.checks.crash.dependencies.addresses import Address, parse_address, require_local
 from blumfeld.checks.crash.dependencies.proxy import Proxy
 
@@ -50,6 +52,7 @@ class Dependencies:
         self._environment, self._bypass, self._allows_remote = environment, bypass, allows_remote
         self._cleanup = ExitStack()
         self.proxy = self._cleanup.enter_context(closing(Proxy()))
+        self._scripts = self._cleanup.enter_context(TemporaryDirectory(prefix="blumfeld-"))
         self._addresses: dict[str, Address] = {}
         self._ports: dict[str, int] = {}
         self._databases: dict[str, Postgres] = {}
@@ -185,17 +188,21 @@ class Dependencies:
 
     def service_environment(self, environment: Mapping[str, str]) -> dict[str, str]:
         """Return the environment with the variables that lead the service to the proxy."""
-        variables = {**environment, **self._bypass}
+        variables = {**environment, **self._bypass, **self._psql_variables(environment)}
         for name, address in self._addresses.items():
             variables |= (self._databases.get(name) or address).variables(self._ports[name])
         return variables
 
     def shell_environment(self, environment: Mapping[str, str]) -> dict[str, str]:
         """Return the environment for `--probe` and `--reset`, which reach the servers directly."""
-        variables = dict(environment)
+        variables = {**environment, **self._psql_variables(environment)}
         for database in self._databases.values():
             variables |= database.variables()
         return variables
+
+    def _psql_variables(self, environment: Mapping[str, str]) -> dict[str, str]:
+        copies = [database.database_names for database in self._databases.values()]
+        return psql.install(self._scripts, copies, environment) if copies else {}
 
     def effects(self, *, is_final: bool) -> list[Content]:
         """Return the rows of the copies, and the writes that the endpoints have accepted."""
