@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from blumfeld.checks.crash.inputs import ODDITIES
+from blumfeld.checks.crash.inputs import ODD_INPUT, ODDITIES
 from blumfeld.checks.crash.verdict.content import has_rows
 from blumfeld.checks.crash.verdict.expectation import Expectation
 from blumfeld.checks.crash.verdict.outcome import Kind, Outcome
-from blumfeld.checks.crash.verdict.record import RunRecord
+from blumfeld.checks.crash.verdict.record import Fed, RunRecord
 from blumfeld.checks.crash.verdict.values import FORGOTTEN
 
 EARLY_COMMIT: Final = "early-commit"
+OUT_OF_ORDER: Final = "commit-out-of-order"
 UNCONFIRMED_DEAD_LETTER: Final = "unconfirmed-dead-letter"
 FIXES: Final = {
     EARLY_COMMIT: (
@@ -35,7 +36,7 @@ FIXES: Final = {
         "At SIGTERM, stop polling, finish the records in progress, flush the producer and check the results. Only then "
         "commit and close the consumer, which may commit automatically."
     ),
-    "commit-out-of-order": (
+    OUT_OF_ORDER: (
         "Commit an offset only when all earlier records of its partition are complete too. If records are handled "
         "concurrently, a later one can finish first. Check the result of a write that has run out of retries."
     ),
@@ -99,7 +100,7 @@ FIXES: Final = {
 """The fix for each cause."""
 COMMIT_CAUSES: Final = {
     "sigterm": "unfinished-shutdown",
-    "retry-output": "commit-out-of-order",
+    "retry-output": OUT_OF_ORDER,
     "reject-output": "ignored-error",
     "outage": "ignored-error",
     "second-instance": "unfinished-rebalance",
@@ -107,6 +108,7 @@ COMMIT_CAUSES: Final = {
     "lose-reply": "ignored-failure",
 }
 """Why a service that usually commits last commits too early in a scenario."""
+_ODD_SCENARIOS: Final = (ODD_INPUT, *ODDITIES)
 _FAILING_REQUESTS: Final = ("fail-dependency", "lose-reply")
 
 
@@ -121,7 +123,7 @@ def find_cause(
             is_forgotten = any(outcome.reason == FORGOTTEN for outcome in outcomes)
             cause = "forgotten-state" if is_forgotten else COMMIT_CAUSES.get(scenario, EARLY_COMMIT)
             return cause, FORGOTTEN if is_forgotten else outcomes[0].reason
-        case "stuck" if scenario in ODDITIES:
+        case "stuck" if scenario in _ODD_SCENARIOS:
             return "blocking-record", ""
         case "stuck" if scenario in _FAILING_REQUESTS and "stop" not in record.faults:
             return "no-reconnect", ""
@@ -146,7 +148,7 @@ def _cause_of_loss(
     inputs = {index for outcome in outcomes for index in outcome.inputs} or set(record.fed)
     if any(not record.fetches[index] for index in inputs):
         return "skipped-input", "The service skips the records that arrive while it is stopped."
-    if scenario in ODDITIES:
+    if scenario in _ODD_SCENARIOS:
         return "dropped-batch", ""
     cells = [cell for cell in expectation.cells(record.effects) if cell.owner and inputs & {*cell.owner.inputs}]
     # An input that a stop left uncommitted had a second chance, so an early commit is not what lost it.
@@ -158,5 +160,30 @@ def _cause_of_loss(
     if is_missing_at_redelivery:
         evidence = "The input was delivered again, but the service did not repeat the missing write"
         return "skipped-redelivery", f"{evidence}{'; its row already existed' * has_row}."
-    outbox = "The input has a row; if that is an outbox, mark it as sent only after the acknowledgement."
-    return COMMIT_CAUSES.get(scenario, EARLY_COMMIT), outbox * (has_row and not has_rows(outcomes[0].place))
+    cause = COMMIT_CAUSES.get(scenario, EARLY_COMMIT)
+    if has_row and not has_rows(outcomes[0].place):
+        return cause, "The input has a row; if that is an outbox, mark it as sent only after the acknowledgement."
+    if not (found := _overtaker(inputs, record, expectation)):
+        return cause, ""
+    fed, has_effect = found
+    commit = f"The service committed offset {fed.offset + 1} of {fed.partition[0]}-{fed.partition[1]}"
+    if has_effect and cause in (EARLY_COMMIT, OUT_OF_ORDER):
+        return OUT_OF_ORDER, f"{commit} when offset {fed.offset} was complete, but an earlier record was not."
+    # An ignored error looks the same, and so does an early commit of a batch whose last input has no effect.
+    return cause, f"{commit}. If it handles records concurrently, a commit must wait for all earlier ones."
+
+
+def _overtaker(lost: set[int], record: RunRecord, expectation: Expectation) -> tuple[Fed, bool] | None:
+    """Return a later input whose commit has passed a lost one, and whether it had an effect of its own by then.
+
+    Return None if the last commit of a partition before the stop was for a lost input itself.
+    """
+    if not (stop := next((stop for stop in record.snapshots if lost & stop.committed), None)):
+        return None
+    last = {record.fed[index].partition: index for index in sorted(stop.committed)}
+    overtakers = {last[record.fed[index].partition] for index in lost & stop.committed}
+    if overtakers & lost:
+        return None
+    cells = [cell for cell in expectation.cells(stop.effects) if not cell.is_shared and cell not in expectation.idle]
+    with_effect = overtakers & {index for cell in cells if cell.owner for index in cell.owner.inputs}
+    return record.fed[min(with_effect or overtakers)], bool(with_effect)

@@ -130,8 +130,13 @@ class Check:
         for name in (name for name in names if name not in self.report.checked):
             if len(self.report.findings) > known:
                 self.report.add_gap(name, f"fix or accept the finding in {self.report.findings[-1].scenario} first")
-            else:
+                continue
+            try:
                 self._check(name)
+            except OriginalReached:
+                if has_failed:  # no further run can tell which record was the cause
+                    self._add(ODD_INPUT, run, outcomes)
+                raise
         if has_failed and len(self.report.findings) == known:
             self.report.add_gap(ODD_INPUT, "the odd records passed one by one, but not together")
 
@@ -177,7 +182,7 @@ class Check:
             if needed is None:
                 return run, outcomes
             self._tried.add(needed)
-            # The outcome then stays unknown, and says which run it lacks. The next check finds a changed original again.
+            # The outcome then stays unknown, and says which run it lacks. A changed original is found again later.
             with suppress(NotChecked, OriginalReached):
                 if needed == "repeat":
                     repeat = self._run(f"{label} again", drive).result

@@ -6,14 +6,13 @@ The run that wrote the dead letter is repeated while the broker holds that topic
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Collection
 from typing import Final
 
 from blumfeld.checks.crash import NotChecked
 from blumfeld.checks.crash.dependencies.traffic import Trap
 from blumfeld.checks.crash.run import Run
-from blumfeld.checks.crash.waiting import HOLD_S, Waiter
+from blumfeld.checks.crash.waiting import Waiter
 
 _FAULT_ID: Final = "dead-letter"
 _FOREVER_S: Final = 3600.0
@@ -52,8 +51,8 @@ def repeat_with_held_topic(drive: Callable[[Run], None], topic: str, places: Col
         run.service.dependencies.proxy.arm(Trap("fail"))  # without numbers, it only ends the earlier fault
     for fed in run.records[-1:]:  # a later success may commit past the dead letter
         run.feed(run.baseline.inputs_of(fed.partition[0]))
-    waiter, deadline_s = Waiter(run), time.monotonic() + max(HOLD_S, 1.2 * run.baseline.commit_s)
-    run.until(lambda: waiter.is_overtaken(places) or time.monotonic() > deadline_s, restarts=False)
+    waiter = Waiter(run)
+    waiter.wait_while_output_is_held(places)
     run.kill(2)
     run.kill(text="is killed, and its held dead letter is discarded")
     control.call("faults/remove", id=_FAULT_ID)

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.checks.crash.advice import COMMIT_CAUSES, EARLY_COMMIT
+from blumfeld.checks.crash.advice import COMMIT_CAUSES, EARLY_COMMIT, OUT_OF_ORDER
 from blumfeld.checks.events import printable
 
 if TYPE_CHECKING:
@@ -161,10 +161,15 @@ class Report:
         """Group the findings. A service that always commits too early also does so at errors, stops and rebalances."""
         groups: list[list[Finding]] = []
         for finding in self.findings:
-            causes = {finding.cause, EARLY_COMMIT} if finding.cause in COMMIT_CAUSES.values() else {finding.cause}
             for group in groups:
                 first = group[0]
-                if first.kind == finding.kind and first.cause in causes and {*finding.places} <= {*first.places}:
+                is_always_early = first.cause == EARLY_COMMIT or (
+                    first.cause == OUT_OF_ORDER and first.scenario not in COMMIT_CAUSES
+                )
+                has_cause = first.cause == finding.cause or (
+                    is_always_early and finding.cause in COMMIT_CAUSES.values()
+                )
+                if first.kind == finding.kind and has_cause and {*finding.places} <= {*first.places}:
                     group.append(finding)
                     break
             else:

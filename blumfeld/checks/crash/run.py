@@ -21,13 +21,15 @@ from blumfeld.checks.crash.broker import Broker
 from blumfeld.checks.crash.consumption import Consumption
 from blumfeld.checks.crash.inputs import Input
 from blumfeld.checks.crash.output import ServiceOutput
-from blumfeld.checks.crash.processes import Instance, run_shell
+from blumfeld.checks.crash.processes import Instance, run_shell  # type: ignore[attr-defined, unused-ignore]
 from blumfeld.checks.crash.verdict.content import Content, probe_lines
 from blumfeld.checks.crash.verdict.record import FaultKind, Fed, Partition, RunRecord, Snapshot
 from blumfeld.checks.crash.wording import counted
 from blumfeld.control.evidence.events import Begin, Closed, Commit, End, Event, Member
 
 INSTANCE_VARIABLE: Final = "BLUMFELD_INSTANCE"
+HELD_COMMIT: Final = "{commit}"
+"""In the description of a fault, the partition and the offset of the commit that has met it."""
 POLL_S: Final = 0.025
 MAX_POLL_S: Final = 0.25
 POLL_SHARE: Final = 1 / 6
@@ -86,7 +88,7 @@ class Run:
         self._closed: set[str] = set()
         self._fault_text = ""
         self._event_s = self._progress_s = self._next_probe_s = self._next_expiry_s = time.monotonic()
-        self._deadline_s = self._progress_s + MAX_PATIENCES * self.patience_s
+        self.deadline_s = self._progress_s + MAX_PATIENCES * self.patience_s
 
     @property
     def patience_s(self) -> float:
@@ -106,10 +108,12 @@ class Run:
     def shell(self, option: str, command: str) -> str:
         """Run the command of `--probe` or `--reset`, which does not pass through the proxy, and return its output."""
         environment, dependencies = self.broker.environment, self.service.dependencies
-        if dependencies is None:
-            return run_shell(option, command, environment, self.service.timeout_s)
-        on_wait = partial(dependencies.answer_pings, self.instances.values())
-        return run_shell(option, command, dependencies.shell_environment(environment), self.service.timeout_s, on_wait)
+        on_wait = None
+        if dependencies is not None:
+            environment = dependencies.shell_environment(environment)
+            on_wait = partial(dependencies.answer_pings, self.instances.values())
+        output: str = run_shell(option, command, environment, self.service.timeout_s, on_wait)
+        return output
 
     def note(self, text: str) -> None:
         """Add a line to the timeline."""
@@ -265,7 +269,7 @@ class Run:
                     self.start(number)
             if not self.instances or self.idle_s > (self.patience_s if idle_s is None else idle_s):
                 return False
-            if time.monotonic() > self._deadline_s:
+            if time.monotonic() > self.deadline_s:
                 raise NotChecked(f"the run did not end within {MAX_PATIENCES * self.patience_s:.0f} s")
             self._expire_disconnected()
             silent_s = min(self.idle_s, time.monotonic() - self._event_s)
@@ -297,7 +301,7 @@ class Run:
         if self._fault_text:
             status = self.broker.control.call("crash-test/status")
             if status["fired"] and not self.fired:
-                self.fault_note = status["first_ms"], self._fault_text
+                self.fault_note = status["first_ms"], self._fault_text.replace(HELD_COMMIT, status["commit"])
                 self.notes.append(self.fault_note)
             self.fired = status["fired"]
 

@@ -13,7 +13,7 @@ from blumfeld.checks.crash import NotChecked, hints
 from blumfeld.checks.crash.baseline import Baseline, Target
 from blumfeld.checks.crash.inputs import ODDITIES
 from blumfeld.checks.crash.odd_input import odd_input
-from blumfeld.checks.crash.run import INSTANCE_VARIABLE, Run
+from blumfeld.checks.crash.run import HELD_COMMIT, INSTANCE_VARIABLE, Run
 from blumfeld.checks.crash.waiting import BRIEF_STOP_S, HOLD_S, Waiter, is_drained, settle
 from blumfeld.control.evidence.events import End, Member
 
@@ -85,13 +85,13 @@ def _at_commit(run: Run, topic: str | None) -> tuple[Target, str, dict[str, Any]
     baseline = run.baseline
     if topic is not None and topic not in baseline.topics:  # the service writes these records itself
         fault = {"api": _COMMITS, "topics": [topic], "partition": -1, "offset": 0}
-        return baseline.target(output=topic), f"the first commit for {topic}", fault
+        return baseline.target(output=topic), f"the commit of {HELD_COMMIT}", fault
     target = baseline.target(topic=topic)
     topic, number = partition = baseline.inputs[target.input].partition
     earlier = sum(baseline.inputs[index].partition == partition for index in target.burst if index < target.input)
     offset = run.broker.seeded_end(partition) + earlier
     fault = {"api": _COMMITS, "topics": [topic], "partition": number, "offset": offset}
-    return target, f"the commit for offset {offset} of {topic}-{number}", fault
+    return target, f"the commit of {HELD_COMMIT}", fault
 
 
 def _up_to_overtaker(baseline: Baseline, target: Target) -> list[int]:
@@ -120,7 +120,7 @@ def _hold_output(waiter: Waiter, topic: str | None) -> None:
     # Workers that another partition has blocked could not take the input that overtakes, so that partition comes later.
     _meet_fault(run, target._replace(burst=_up_to_overtaker(run.baseline, target) or target.burst), **_holding(topics))
     run.feed(target.burst)
-    run.until(lambda: waiter.is_overtaken(topics), idle_s=max(HOLD_S, 1.2 * run.baseline.commit_s), restarts=False)
+    waiter.wait_while_output_is_held(topics)
     run.kill(text=_KILLED)
     waiter.finish()
 

@@ -17,6 +17,8 @@ from blumfeld.checks.crash.verdict.outcome import Outcome
 QUIET_S: Final = 0.3
 HOLD_S: Final = 6.0
 """The shortest time for which a fault waits for a commit. It exceeds the default interval of automatic commits."""
+OUTPUT_HOLD_S: Final = 12.0
+"""The time that a service gets to stop waiting for its held output. It exceeds a `flush(10)`."""
 IDLE_WATCH_S: Final = 2.2
 """The time for which an idle service's requests to its dependencies are watched. It spans two polls a second apart."""
 BRIEF_STOP_S: Final = 2.0
@@ -77,6 +79,16 @@ class Waiter:
     def is_overtaken(self, places: Collection[str]) -> bool:
         """Return whether the service has committed an input whose effect in one of these places is missing."""
         return any(outcome.place in places and outcome.result != "stuck" for outcome in self.outstanding())
+
+    def wait_while_output_is_held(self, places: Collection[str]) -> None:
+        """Wait for a limited time until the service exits, or commits an input that lacks its effect in `places`."""
+        run = self.run
+        hold_s = OUTPUT_HOLD_S + run.baseline.commit_s  # an automatic commit follows only at its next interval
+        run.deadline_s += hold_s
+        if not run.until(lambda: self.is_overtaken(places), idle_s=hold_s, restarts=False) and run.instances:
+            run.remarks.append(
+                f"a service that gives up on its held output after more than {OUTPUT_HOLD_S:g} s also passes"
+            )
 
     def is_finished(self) -> bool:
         """Return whether the service has done all that it will do with the inputs so far."""

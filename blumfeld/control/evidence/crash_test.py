@@ -51,6 +51,7 @@ class CrashTest(Middleware):
         self.groups: list[str] | None = None
         self.fault: Fault | None = None
         self.first_fired_ms: int | None = None
+        self.first_commit = ""
 
     def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
         def handle(broker: Broker, context: Context, request: Any) -> Any:
@@ -145,10 +146,15 @@ def add_fault(
             has_record = any(not text or _has_text(records, text.encode().lower()) for records in batches)
             is_written |= has_record
             return has_record and ApiKey.PRODUCE in apis
-        commits = (
-            item for found in request.topics if _topic_name(broker, found) in topics for item in found.partitions
-        )
-        return any(partition in (item.partition_index, -1) and item.committed_offset > offset for item in commits)
+        commits = [
+            f"{name}-{item.partition_index} offset {item.committed_offset}"
+            for found in request.topics
+            if (name := _topic_name(broker, found)) in topics
+            for item in found.partitions
+            if partition in (item.partition_index, -1) and item.committed_offset > offset
+        ]
+        state.first_commit = state.first_commit or ", ".join(commits)
+        return bool(commits)
 
     def condition(request: Any) -> bool:
         if not is_match(request):
@@ -157,7 +163,7 @@ def add_fault(
         return True
 
     release(node)
-    state.first_fired_ms = None
+    state.first_fired_ms, state.first_commit = None, ""
     state.fault = Fault(
         id=_FAULT_ID,
         apis=apis | {ApiKey.PRODUCE} if ApiKey.END_TXN in apis else apis,
@@ -170,10 +176,11 @@ def add_fault(
     node.component(FaultInjector).add(state.fault)
 
 
-def status(node: Node) -> dict[str, int | None]:
-    """Return how often the last fault of `crash-test/fault` has fired, and when it first did."""
+def status(node: Node) -> dict[str, int | str | None]:
+    """Return how often the last fault of `crash-test/fault` has fired, and when and at which commit it first did."""
     state = node.component(CrashTest)
-    return {"fired": state.fault.fired if state.fault else 0, "first_ms": state.first_fired_ms}
+    fired = state.fault.fired if state.fault else 0
+    return {"fired": fired, "first_ms": state.first_fired_ms, "commit": state.first_commit}
 
 
 def release(node: Node, *, discard: bool = False) -> None:

@@ -3,7 +3,7 @@
 Forms: `consumer-protocol`, `transactions`, `table` (SQLite instead of a topic), `avro`, `join`, `outbox`, `notice`,
 `dead-letters`.
 Bugs: `commit-first`, `ignore-errors`, `offsets-outside`, `no-dedup`, `drop-batch`, `no-flush`, `ignore-sigterm`,
-`zombie`, `no-commit`, `short-flush`, `commit-at-revoke`, `unconfirmed` (dead letters).
+`zombie`, `no-commit`, `short-flush`, `long-flush`, `commit-at-revoke`, `unconfirmed` (dead letters).
 """
 
 import json
@@ -53,6 +53,9 @@ def send(value):
 
 
 def flush():
+    if "long-flush" in traits:
+        producer.flush(10)
+        return
     while producer.flush(0.05):
         if stopping.is_set() and "no-flush" in traits:
             return

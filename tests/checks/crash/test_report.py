@@ -35,6 +35,12 @@ def test_the_text_groups_findings_by_cause_and_json_does_not(second, headings):
     assert len(report.to_json()["findings"]) == 2
 
 
+@pytest.mark.parametrize(("scenario", "count"), [("kill-after-commit", 1), ("retry-output", 2)])
+def test_commits_out_of_order_explain_the_losses_at_errors_only_if_they_occur_without_any(scenario, count):
+    report = report_of(lost(scenario, "commit-out-of-order"), lost("reject-output", "ignored-error"))
+    assert sum(line.startswith("lost") for line in report.lines()) == count
+
+
 def test_the_runs_for_several_topics_give_one_finding():
     (finding,) = report_of(lost("outage", "ignored-error"), lost("outage", "ignored-error", "emails")).findings
     assert finding.effects == ["invoices: o-1", "emails: o-1"]

@@ -55,7 +55,10 @@ def check(options, traits):
 @pytest.mark.readme
 def test_a_kill_before_the_commit_repeats_an_effect():
     options = [*ORDERS, "--exactly-once", "--scenario", "kill-before-commit"]
-    assert check(options, "") == ["kill-before-commit:duplicated"]
+    report = json.loads(crash_test("--json", *options, "--", *SERVICE).stdout)
+    (finding,) = report["findings"]
+    assert (finding["scenario"], finding["kind"], report["not_checked"]) == ("kill-before-commit", "duplicated", [])
+    assert re.search(r"the broker holds the commit of orders-\d offset \d", "\n".join(finding["timeline"]))
 
 
 def assert_has_the_guides_finding(kind, output):
@@ -120,6 +123,7 @@ def test_the_fixed_example_passes_every_scenario():
         pytest.param("sigterm", [], "no-flush", "lost", marks=pytest.mark.full),
         ("reject-output", [], "ignore-errors", "lost"),
         pytest.param("hold-output", [], "notice commit-first", "lost", marks=pytest.mark.full),
+        pytest.param("hold-output", [], "long-flush", "lost", marks=pytest.mark.full),
         pytest.param("retry-output", [], "short-flush", "lost", marks=pytest.mark.full),
         ("second-instance", [], "commit-at-revoke", "lost"),
         pytest.param("invalid-json", [], "drop-batch", "lost", marks=pytest.mark.full),

@@ -1,4 +1,4 @@
-"""A correct service that stores orders in the database of $DB_URL, or of $DB_HOST, $DB_PORT and $DB_NAME.
+"""A service that stores orders in the database of $DB_URL, or of $DB_HOST, $DB_PORT and $DB_NAME.
 
 Its argument says when it also creates a table in the database whose URL is in the file `other-url`.
 """
@@ -44,6 +44,9 @@ while not stopping:
     if (record := consumer.poll(0.1)) is not None and not record.error():
         if moment == "input":
             migrate()
+        if moment == "odd-record" and record.value() is None:
+            migrate()
+            sys.exit("cannot handle a tombstone")
         database.execute("insert into orders values (%(id)s) on conflict do nothing", json.loads(record.value()))
         consumer.commit(record, asynchronous=False)
 consumer.close()

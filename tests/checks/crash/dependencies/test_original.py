@@ -50,10 +50,10 @@ def opened(url):
 
 
 @contextmanager
-def crash_test(directory, other_url, moment, option="DB_URL", **variables):
+def crash_test(directory, other_url, moment, option="DB_URL", scenario="sigterm", **variables):
     (directory / "other-url").write_text(other_url)
     command = [sys.executable, "-m", "blumfeld", "crash-test", "--input", f"orders={ORDERS}", "--json", "--timeout=15"]
-    command += ["--scenario", "sigterm", "--postgres", option, "--", *SERVICE, moment]
+    command += ["--scenario", scenario, "--postgres", option, "--", *SERVICE, moment]
     with subprocess.Popen(command, cwd=directory, env=os.environ | variables, stdout=subprocess.PIPE) as process:
         try:
             yield process
@@ -84,6 +84,17 @@ def test_a_later_write_ends_the_test(database_url, tmp_path, moment):
         code, report = result(process)
     assert (code, report["checked"]) == (1, [])
     assert "was written to during the test (the schema)" in report["not_checked"][0]["reason"]
+
+
+@pytest.mark.parametrize("scenario", [pytest.param("tombstone", marks=pytest.mark.full), "odd-input"])
+def test_a_later_write_does_not_hide_a_finding(database_url, tmp_path, scenario):
+    with crash_test(tmp_path, database_url, "odd-record", scenario=scenario, DB_URL=database_url) as process:
+        code, report = result(process)
+    assert (code, [(found["scenario"], found["cause"]) for found in report["findings"]]) == (
+        1,
+        [(scenario, "blocking-record")],
+    )
+    assert "was written to during the test" in report["not_checked"][0]["reason"]
 
 
 def test_after_sigkill_the_lock_lasts_until_the_service_is_dead(postgres_server, database_url, tmp_path):
@@ -187,6 +198,18 @@ def test_pg_isready_of_a_shell_command_succeeds_but_its_write_waits(database_url
     assert sql(database_url, TABLES) == []
 
 
+def test_only_a_readiness_query_of_psql_is_answered_while_the_original_is_locked(database_url, monkeypatch):
+    monkeypatch.setenv("PATH", str(postgres_programs()), prepend=os.pathsep)
+    with locked(database_url) as (dependencies, service):
+        assert shell(dependencies, {}, f"psql {database_url} -tAc 'SELECT 1'") == "1\n"
+        assert shell(dependencies, {}, """echo 'select 2' | psql -tA "$DB_URL" """) == "2\n"
+        service.start(["psql", database_url, "-c", r"\q"], dependencies.service_environment(os.environ), print)
+        wait_until(service.has_stopped)
+        assert (service.exit_code, dependencies.describe_waiting()) == (0, "")
+        with pytest.raises(NotChecked, match="password authentication failed"):
+            shell(dependencies, {}, f"psql {database_url.replace(PASSWORD, 'wrong')} -c 'select 1'")
+
+
 def test_pg_isready_of_a_probe_does_not_hide_a_migration(postgres_server, database_url, monkeypatch):
     monkeypatch.setattr(postgres, "MAX_LOGIN_S", -1)
     ping = [postgres_programs() / "pg_isready", "--timeout=15", "-d", database_url]
@@ -194,7 +217,7 @@ def test_pg_isready_of_a_probe_does_not_hide_a_migration(postgres_server, databa
         service.start([f"{postgres_programs()}/psql", database_url, "-c", "create table t ()"], os.environ, print)
         cleanup.enter_context(subprocess.Popen(ping))
         wait_until(lambda: waiting_count(postgres_server) == 2)
-        with pytest.raises(OriginalReached, match="replace its psql -c 'select 1' with pg_isready"):
+        with pytest.raises(OriginalReached, match="can wait for the server with pg_isready"):
             dependencies.answer_pings([service], lambda program: program == "pg_isready")
         assert "with pg_isready" in dependencies.describe_waiting()
     assert sql(database_url, TABLES) == []
@@ -287,6 +310,7 @@ def test_a_rename_by_another_role_is_noticed_and_leaves_no_template(postgres_ser
     ]
 
 
+@pytest.mark.full
 def test_an_interrupted_test_says_that_the_original_is_gone(postgres_server, database_url, tmp_path):
     with crash_test(tmp_path, database_url, "never", DB_URL=database_url) as process:
         wait_until((tmp_path / "starts").exists)
