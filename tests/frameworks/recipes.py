@@ -1,4 +1,4 @@
-"""Runs the commands of docs/guides/crash-test-dependencies.md as printed, on correct services with real servers.
+"""Runs the commands of the crash test's guides as printed, on correct services with real servers.
 
 The interop tier runs those for PostgreSQL and Redis, and `make test-frameworks` runs RECIPES.
 """
@@ -20,7 +20,7 @@ from tests.helpers import databases
 from tests.interop.java import QUICK
 
 ROOT = Path(__file__).parents[2]
-GUIDE = ROOT / "docs" / "guides" / "crash-test-dependencies.md"
+GUIDES = [ROOT / "docs" / "guides" / name for name in ("crash-test-dependencies.md", "crash-test.md")]
 EXAMPLE = ROOT / "examples" / "outbox"
 BUILD_TIMEOUT_S = 900
 
@@ -32,8 +32,9 @@ def copy_services(directory: Path) -> None:
 
 
 def printed_command(heading: str) -> str:
-    """Return the first command below a heading of the guide."""
-    return re.search(rf"# {heading}\n.*?```sh\n(.*?)```", GUIDE.read_text(), re.DOTALL)[1]
+    """Return the first command below a heading of a guide."""
+    text = "".join(guide.read_text() for guide in GUIDES)
+    return re.search(rf"# {heading}\n.*?```sh\n(.*?)```", text, re.DOTALL)[1]
 
 
 def run(command: str, options: str, directory: Path, variables: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
