@@ -173,8 +173,8 @@ class ConnectionLock:
                 time.sleep(POLL_S)
         finally:
             holder.close()  # after a failure or a signal, its transaction would block the next statement
-            [(name,)] = self._admin.execute("select datname from pg_database where oid = %s", (oid,))
-            self._admin.execute(SQL("alter database {} is_template {}").format(Identifier(name), was_template))
+            for (name,) in self._admin.execute("select datname from pg_database where oid = %s", (oid,)).fetchall():
+                self._admin.execute(SQL("alter database {} is_template {}").format(Identifier(name), was_template))
 
     def _end_sessions(self, pids: Collection[int]) -> None:
         for pid in pids:
