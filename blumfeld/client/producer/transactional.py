@@ -15,12 +15,13 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.client.consumer.membership import NO_MEMBER as NO_MEMBER
 from blumfeld.client.consumer.membership import Member as Member
-from blumfeld.client.errors import ClientError, check
+from blumfeld.client.errors import ClientError, RequestFailed, check
 from blumfeld.client.producer.idempotence import ProducerIdAndEpoch
 from blumfeld.client.producer.sender import Sender
 from blumfeld.client.producer.splitting import Delivery
 from blumfeld.client.producing import Producer, records_of
 from blumfeld.protocol.compression import Codec
+from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from blumfeld.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnTopic
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
 TIMEOUT_MS = 60_000
 TRANSACTION_V2_LEVEL = 2
 """The `transaction.version` level from which the epoch is bumped after each transaction."""
+_FENCED = (ErrorCode.PRODUCER_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH)
 
 
 class MaxVersions(NamedTuple):
@@ -80,6 +82,7 @@ class TransactionalProducer:
         self._added: set[tuple[str, int] | str] = set()
         """The partitions and group IDs in the current transaction."""
         self._failed = False
+        self._is_fenced = False
 
     async def begin(self) -> None:
         """Initialize the producer ID and epoch, like `initTransactions` in the Java client.
@@ -125,8 +128,8 @@ class TransactionalProducer:
                     raise outcome
                 for position, offset in zip(positions, outcome, strict=True):
                     results[position] = (partition, offset)
-        except BaseException:
-            self._failed = True
+        except BaseException as error:
+            self._record_failure(error)
             raise
         return results
 
@@ -140,8 +143,8 @@ class TransactionalProducer:
                 await self._add_offsets(group_id)
             self._added.add(group_id)
             await self._commit_offsets(group_id, offsets, member, max_versions)
-        except BaseException:
-            self._failed = True
+        except BaseException as error:
+            self._record_failure(error)
             raise
 
     async def _commit_offsets(
@@ -181,7 +184,8 @@ class TransactionalProducer:
             self._raise_if_failed()
         if not self._added or self._max_versions is None:
             # With version 1, a first write can fail before the coordinator has a transaction, so EndTxn would fail too.
-            self._reset_if_failed()
+            if not self._is_fenced:  # a new epoch would fence the producer that has replaced this one
+                self._reset_if_failed()
             return
         request = EndTxnRequest(
             transactional_id=self.transactional_id,
@@ -201,6 +205,10 @@ class TransactionalProducer:
         if result.producer_id >= 0:
             self._begin_with(result.producer_id, result.producer_epoch)
         self._reset_if_failed()
+
+    def _record_failure(self, error: BaseException) -> None:
+        self._failed = True
+        self._is_fenced = isinstance(error, RequestFailed) and error.code in _FENCED
 
     def _reset_if_failed(self) -> None:
         if self._failed:

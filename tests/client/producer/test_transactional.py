@@ -53,3 +53,24 @@ def test_an_abort_clears_a_failed_first_write(client, monkeypatch, old_protocol,
     client._run(producer.end(committed=True))
     assert [record.value for record in client.consume(topic, count=1, read_committed=True)] == [b"coffee"]
     assert client.committed(group) == {}
+
+
+@pytest.mark.parametrize("commits_offsets", [False, True])
+def test_an_abort_does_not_revive_a_fenced_producer(client, commits_offsets):
+    topic, name = client.topic(partitions=1), unique_name("till")
+    fenced, successor = (TransactionalProducer(client._cluster, name, old_protocol=True) for _ in range(2))
+    client._run(fenced.begin())
+    client._run(successor.begin())
+
+    def write(producer):
+        if commits_offsets:
+            return client._run(producer.commit_offsets(name, {(topic, 0): 1}))
+        return client._run(producer.send(topic, [Message(b"tea")], now_ms=client._now_ms()))
+
+    with pytest.raises(ClientError, match="PRODUCER_FENCED"):
+        write(fenced)
+    client._run(fenced.end(committed=False))
+    with pytest.raises(ClientError, match="cannot continue"):
+        write(fenced)
+    write(successor)
+    client._run(successor.end(committed=True))
