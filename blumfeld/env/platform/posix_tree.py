@@ -35,7 +35,7 @@ POLL_S: Final = 0.01
 
 
 @contextmanager
-def _deferring_signals() -> Iterator[None]:
+def deferring_signals() -> Iterator[None]:
     """Run the signal handlers only after a block. Python discards an exception that one raises in a hook of `fork`."""
     received: list[int] = []
     try:
@@ -67,7 +67,7 @@ class ProcessTree:
         self._known: list[psutil.Process] = []
         self._cleanup = ExitStack()
 
-    @_deferring_signals()
+    @deferring_signals()
     def launch(
         self,
         words: Sequence[str],
@@ -135,7 +135,7 @@ class ProcessTree:
         # Callers poll this method, so it scans the machine's processes only once the known ones have exited.
         return has_exited and not any(map(_is_alive, self._known)) and not self.scan()
 
-    @_deferring_signals()
+    @deferring_signals()
     def kill(self) -> None:
         """Kill all processes, and wait until they have exited."""
         deadline_s = real_time.monotonic() + KILL_TIMEOUT_S

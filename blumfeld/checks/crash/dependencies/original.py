@@ -22,6 +22,8 @@ from typing import Any, Final
 import psycopg
 from psycopg.sql import SQL, Identifier
 
+from blumfeld.env.platform.posix_tree import deferring_signals  # type: ignore[attr-defined, unused-ignore]
+
 MAX_LOGIN_S: Final = 1.5
 """The time after which a connection that has no session is taken to be waiting for the lock."""
 MAX_EXIT_S: Final = 2.0
@@ -155,7 +157,8 @@ class ConnectionLock:
         arguments = self._names["prefix"], holder.info.backend_pid
         self._end_sessions([pid for (pid,) in self._admin.execute(_CHANGING, arguments)])
         if of_other_roles := [pid for (pid,) in self._admin.execute(_CHANGING, arguments)]:
-            self._unlock_as_template(holder, of_other_roles)
+            with deferring_signals():  # a signal would leave the database a template, or unmark it too early
+                self._unlock_as_template(holder, of_other_roles)
 
     def _unlock_as_template(self, holder: psycopg.Connection[Any], pids: list[int]) -> None:
         """Make the statements fail whose sessions the user may not end.
@@ -172,7 +175,7 @@ class ConnectionLock:
             while holder.execute(_UNFINISHED, (pids,)).rowcount and time.monotonic() < deadline_s:
                 time.sleep(POLL_S)
         finally:
-            holder.close()  # after a failure or a signal, its transaction would block the next statement
+            holder.close()  # after a failure, its transaction would block the next statement
             for (name,) in self._admin.execute("select datname from pg_database where oid = %s", (oid,)).fetchall():
                 self._admin.execute(SQL("alter database {} is_template {}").format(Identifier(name), was_template))
 

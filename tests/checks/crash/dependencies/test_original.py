@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -287,6 +288,26 @@ def test_a_waiting_statement_of_any_role_fails(postgres_server, database_url, st
         if ending == "signal":  # it leaves a result unread
             copies._admin.pgconn.send_query(b"select 1")
     assert isinstance(change.exception(), psycopg.Error)
+    assert catalog_row(postgres_server, name) == before
+
+
+def test_a_signal_does_not_leave_the_original_a_template(postgres_server, database_url, monkeypatch):
+    url, name = as_owner(database_url), name_of(database_url)
+    before = catalog_row(postgres_server, name)
+    with ThreadPoolExecutor() as pool, opened(url) as (copies, _):
+        pool.submit(sql, f"{postgres_server}/postgres", f"drop database {name}")
+        wait_until(lambda: waiting_count(postgres_server))
+        execute = copies._admin.execute
+
+        def interrupt_while_marked(*arguments):
+            if catalog_row(postgres_server, name) != before:
+                signal.raise_signal(signal.SIGINT)
+            return execute(*arguments)
+
+        with monkeypatch.context() as patch:
+            patch.setattr(copies._admin, "execute", interrupt_while_marked)
+            with pytest.raises(KeyboardInterrupt):
+                copies.unlock()
     assert catalog_row(postgres_server, name) == before
 
 
