@@ -23,9 +23,10 @@ _SERVICE_NAME: Final = re.compile(r"(APP|SERVICE)_+NAME", re.IGNORECASE)
 _POSTGRES: Final = re.compile(r"POSTG|PG|PSQL", re.IGNORECASE)
 _OTHER_SERVER: Final = re.compile(
     r"(.*_)?(AMQP|CASSANDRA|CLICKHOUSE|COUCH|ELASTIC(SEARCH)?|INFLUX|KAFKA(?=_+$)|MARIA|MEMCACHED|MONGO|MSSQL|MYSQL"
-    r"|NEO4J|OPENSEARCH|ORACLE|RABBITMQ|REDIS|SMTP|SQL_?SERVER|VALKEY)(DB)?(_.*)?",
+    r"|NEO4J|OPENSEARCH|^ORACLE|RABBITMQ|REDIS|SMTP|SQL_?SERVER|VALKEY)(_?DB|_DATABASE)?_*",
     re.IGNORECASE,
 )
+"""A prefix that ends with a server's name. `REDIS_SYNC_DB_` and `PRICE_ORACLE_DB_` may belong to PostgreSQL."""
 
 
 @dataclass(frozen=True)
