@@ -66,6 +66,11 @@ def test_only_a_missing_topic_counts_as_an_empty_one(client, monkeypatch):
         client.assert_produced("orders", times=0, timeout=0)
 
 
+def test_a_topic_that_appears_during_a_watch_is_no_longer_missing(client, monkeypatch):
+    monkeypatch.setattr(client, "between_polls", lambda: client.produce("late", "tea"))
+    client.assert_not_produced("late", "soup", timeout=2)
+
+
 def test_a_missing_partition_is_named(client):
     with pytest.raises(AssertionError, match=r"^orders has no partition 1$"):
         client.assert_committed("shop", "orders", partition=1)

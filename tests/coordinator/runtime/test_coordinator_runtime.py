@@ -18,7 +18,7 @@ from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.heartbeat import HeartbeatResponse
-from blumfeld.protocol.records import Record, build_batch, end_transaction_batch
+from blumfeld.protocol.records import ControlType, Record, build_batch, control_batch, end_transaction_batch
 from blumfeld.storage.producer_state.state_manager import read_marker
 from tests.coordinator.fake_log import FakeLog
 from tests.coordinator.txn.marker_harness import markers
@@ -455,6 +455,23 @@ async def test_loading_a_long_log_yields_to_the_event_loop(setup: Setup, monkeyp
         turns += 1
     assert turns > 300
     assert setup.machine().words == [f"w{n}" for n in range(500)]
+
+
+async def test_loading_yields_and_reports_progress_in_a_pruned_log_of_markers(
+    setup: Setup, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(budgets, "COORDINATOR_LOAD_SLICE_S", 0.0)
+    log = FakeLog(start=1_000)
+    for _ in range(100):
+        marker = [(ControlType.COMMIT, bytes(6))]
+        log.append(control_batch(marker, base_offset=0, timestamp=0, leader_epoch=0, producer_id=1), 0)
+    setup.lead(log)
+    progress = []
+    while setup.runtime.is_loading:
+        progress.append(setup.runtime.load_progress)
+        await asyncio.sleep(0)
+    assert len(progress) >= 100
+    assert ({total for _, total in progress}, setup.runtime.load_progress) == ({100}, (100, 100))
 
 
 async def test_load_progress_counts_the_offsets_of_all_loading_partitions(setup: Setup) -> None:

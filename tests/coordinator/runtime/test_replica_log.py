@@ -82,6 +82,15 @@ async def test_records_are_committed_when_a_thread_has_flushed_them(
     assert brokers.world[1].logs.flushes == []
 
 
+async def test_an_append_starts_the_flush_that_it_makes_due(make_brokers: Make) -> None:
+    brokers = make_brokers()
+    log = log_of(brokers)
+    brokers.world[1].partition(0, OFFSETS_TOPIC).log.update_config(LogConfig(flush_messages=2))
+    for flushes in (0, 1):
+        log.append(BATCH, 7)
+        assert len(brokers.world[1].logs.flushes) == flushes
+
+
 async def test_removed_replica_rejects_appends_and_reads(make_brokers: Make) -> None:
     brokers = make_brokers()
     log = log_of(brokers)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
@@ -66,6 +67,14 @@ def test_the_drop_stops_at_the_first_batch_that_needs_a_closer_look(following: b
 def test_nothing_is_dropped_below_the_obsolete_offsets_or_the_previous_batch(first: int, next_offset: int) -> None:
     reader, round_, progress = drop([batch(first, 2), batch(13)], next_offset)
     assert (reader.position, reader.next_offset, round_.records_read, progress) == (0, next_offset, 0, [])
+
+
+def test_the_records_of_an_obsolete_batch_are_not_read() -> None:
+    _, round_, _ = drop([])
+    unreadable = batch(10)[:-3] + b"\xff\xff\xff"
+    reader = MagicMock(chunk=unreadable, position=0, next_offset=0)
+    round_.clean_small(reader, set(), Mock(), Mock())
+    assert (reader.position, round_.small_records_dropped) == (len(unreadable), 1)
 
 
 def test_the_throttle_learns_of_every_64_kib() -> None:

@@ -1,7 +1,8 @@
 """Tests the bookkeeping of the mode `records`: which step counts which records and topics as the test's own."""
 
 from contextlib import nullcontext
-from unittest.mock import Mock
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -46,6 +47,14 @@ def test_a_partition_without_a_leader_is_awaited_or_skipped(suite, monkeypatch):
     for skips_offline, ends in [(True, {}), (False, {0: 0})]:
         take_offline(monkeypatch, connection_of(suite.raw).client, "orders", 1)
         assert end_offsets(suite, skips_offline=skips_offline) == {"orders": ends}
+
+
+async def test_a_leader_can_have_the_node_id_0():
+    topic = SimpleNamespace(name="orders", topic_id=b"1", is_internal=False, partitions=[Mock(leader_id=0)])
+    client = AsyncMock(retry=lambda attempt: attempt())
+    client.metadata.return_value.topics, client.broker.return_value.topics = [topic], []
+    await read_end_offsets(client, skips_offline=True)
+    assert client.broker.call_args.args[0] == 0
 
 
 def test_the_end_offsets_are_read_again_after_an_error_of_a_partition(suite, monkeypatch):
@@ -129,6 +138,15 @@ def test_nested_wider_fixtures_keep_their_records_and_generated_topics(suite):
             outer: ["outer"],
             inner: ["inner"],
         }
+
+
+def test_a_written_topic_can_be_deleted_after_a_wider_fixture(suite):
+    with suite.test() as kafka:
+        kafka.produce("stock", "tea")
+        with suite.wider_fixture():
+            pass
+        kafka.delete_topic("stock")
+    assert connection_of(kafka).view.starts == {}
 
 
 def test_a_generated_topic_that_cannot_be_deleted_loses_its_records(suite, monkeypatch):

@@ -182,6 +182,45 @@ def test_rows_that_reference_each_other_have_an_owner_and_appear_once():
     assert learned(orders("ab", "cd"), [invoice, order]) == ["ab", "ab"]
 
 
+@pytest.mark.parametrize(
+    ("value", "owners"),
+    [
+        ({"id": "o-1", "after": "o-2", "line": 7}, ["o-1", "o-2"]),
+        ({"id": "o-1-2"}, ["o-1-2"]),
+        ({"after": "o-2"}, []),
+    ],
+)
+def test_an_effect_also_names_other_distinctive_ids_but_not_the_parts_of_one(value, owners):
+    values = ["o-1", "o-2", "o-1-2", 7]
+    ownership = Ownership(orders(*values), [effect("out", {"id": each}) for each in values], ())
+    assert [owner.id for owner in ownership.owners(effect("out", value))] == owners
+
+
+def test_an_id_counts_anywhere_in_a_record_but_not_in_a_foreign_key():
+    assert learned(orders("o-1", "o-2"), [effect("out", {name: 1}) for name in ("o-1", "o-2")]) == ["o-1", "o-2"]
+    shelf = Reference({"value.shelf": "value.pk"}, row("shelves", {"pk": "x"}))
+    items = [replace(row("items", {"shelf": key}), references=[shelf]) for key in ("o-1", "o-2")]
+    assert learned(orders("o-1", "o-2"), items) == [None, None]
+
+
+def test_even_one_row_inherits_a_short_id():
+    parents = [row("orders", {"pk": f"k{n}", "id": n}) for n in (2, 7, 3)]
+    assert learned(orders(*NUMBERS), [*parents, row("notes", {}, of=parents[1])]) == ["2", "7", "3", "7"]
+
+
+def test_a_rows_own_id_wins_against_an_inherited_one():
+    parents = [row("orders", {"pk": f"k{n}", "id": name}) for n, name in enumerate(["ab", "cd"])]
+    copies = [row("copies", {"id": name}, of=parent) for name, parent in zip(["cd", "ab"], parents, strict=True)]
+    assert learned(orders("ab", "cd"), copies) == ["cd", "ab"]
+
+
+def test_an_inherited_number_is_an_id_even_if_some_rows_have_no_owner():
+    inputs = orders(*({"id": 1000 + n, "customer": name} for n, name in enumerate(["ana", "ben"] * 2)))
+    parents = [row("orders", {"pk": f"k{n}", "id": 1000 + n}) for n in range(4)] + [row("drafts", {"pk": "k9"})]
+    items = [row("items", {"who": ["ana", "ben"][n % 2]}, of=parent) for n, parent in enumerate(parents)]
+    assert learned(inputs, items) == ["1000", "1001", "1002", "1003", "ana"]
+
+
 def test_the_known_effects_have_a_limit_and_are_searched_once(monkeypatch):
     monkeypatch.setattr(ownership_module, "MAX_KNOWN_EFFECTS", 3)
     effects = [effect("out", f"o-{n}") for n in range(5)]
