@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import errno
-from itertools import permutations
+from collections.abc import Iterator
+from itertools import permutations, product
 from unittest.mock import Mock
 
 import pytest
@@ -72,18 +73,23 @@ def expected(events: tuple[str, ...], acks: int, must_flush: bool) -> tuple[str,
     raise AssertionError(events)
 
 
-@pytest.mark.parametrize("third", ["flush", "failed flush", "election"])
-@pytest.mark.parametrize(("acks", "must_flush"), [(1, True), (-1, True), (-1, False)])
-@pytest.mark.parametrize("order", list(permutations(range(3))), ids=str)
+def cases() -> Iterator[tuple[int, bool, tuple[str, ...], ErrorCode | None]]:
+    for (acks, must_flush), third in product(
+        [(1, True), (-1, True), (-1, False)], ["flush", "failed flush", "election"]
+    ):
+        for events in permutations(["replication", "timeout", third]):
+            last, error = expected(events, acks, must_flush)
+            yield acks, must_flush, events[: events.index(last) + 1], error
+
+
+@pytest.mark.parametrize(("acks", "must_flush", "events", "error"), list(dict.fromkeys(cases())), ids=str)
 async def test_the_timeout_limits_only_the_wait_for_replication(
-    world: FakeCluster, order: tuple[int, ...], acks: int, must_flush: bool, third: str
+    world: FakeCluster, acks: int, must_flush: bool, events: tuple[str, ...], error: ErrorCode | None
 ) -> None:
     if must_flush:
         world[1].partition().log.update_config(LogConfig(flush_messages=1))
-    events = tuple(("replication", "timeout", third)[index] for index in order)
-    last, error = expected(events, acks, must_flush)
     response, errors = start(world, acks, 0)
-    for event in events[: events.index(last) + 1]:
+    for event in events:
         await settle()
         assert not response.done()
         await happen(world, event)

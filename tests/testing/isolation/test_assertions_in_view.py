@@ -1,8 +1,11 @@
 """Tests that the assertions apply the view also to the records that they read only to prove their result."""
 
+from dataclasses import make_dataclass
+from unittest.mock import Mock
+
 import pytest
 
-from blumfeld.testing.helpers import notices
+from blumfeld.testing import assertions, group_progress
 from blumfeld.testing.isolation import TOPICS
 
 
@@ -34,6 +37,15 @@ def test_a_late_record_in_an_open_transaction_leaves_the_topic_empty(suite):
             kafka.assert_consumed("shop", "orders", timeout=0)
 
 
+def test_a_groups_lag_omits_only_the_old_records_that_it_has_not_committed():
+    first_offsets = {"orders": {0: 5, 1: 5}, "stock": {0: 9}}
+    connection = Mock(first_offsets=first_offsets.get)
+    committed = {("orders", 0): 3, ("orders", 1): 6, ("orders", 2): 0, ("stock", 0): 0, ("deleted", 0): 0}
+    group = make_dataclass("Summary", ["committed", "lag", "lags"])(committed, 14, {"orders": 10, "stock": 4})
+    found = group_progress.within_test(connection, group)
+    assert (found.lag, found.lags) == (8, {"orders": 8, "stock": 0})
+
+
 def test_the_other_modes_do_not_read_a_topic_to_prove_that_it_was_consumed(suite):
     with suite.test(TOPICS):
         made_ms = suite.now_ms()
@@ -45,7 +57,7 @@ def test_the_other_modes_do_not_read_a_topic_to_prove_that_it_was_consumed(suite
 
 
 def test_an_absence_names_this_test_and_is_reported_to_its_observers(suite, monkeypatch):
-    monkeypatch.setattr(notices, "absence_observers", [(observed := []).append])
+    monkeypatch.setattr(assertions, "absence_observers", [(observed := []).append])
     with suite.test() as kafka:
         kafka.assert_not_produced("orders", timeout=0)
         with pytest.raises(AssertionError, match="the topic has no records of this test"):

@@ -6,7 +6,8 @@ from unittest.mock import Mock
 import pytest
 
 from blumfeld.control.client import ControlError
-from blumfeld.testing.isolation import MODES, RECORDS, RESET, TOPICS
+from blumfeld.testing.isolation import MODES, RECORDS, RESET, TOPICS, cluster_isolation
+from blumfeld.testing.isolation.cluster_isolation import Isolation
 from blumfeld.testing.isolation.mode import Circumstances, IsolationFailed
 from blumfeld.testing.kafka import connection_of
 from tests.testing.isolation.simulated_suite import NOTIFICATION_WAIT_S, values
@@ -14,11 +15,12 @@ from tests.testing.isolation.simulated_suite import NOTIFICATION_WAIT_S, values
 BLOCK_MODES = pytest.mark.parametrize("mode", [TOPICS, RECORDS])
 
 
-def test_a_block_rejects_other_modes(suite):
+def test_a_block_rejects_other_modes():
+    isolation = Isolation(Mock(), Mock(), Mock(), Mock())
     with pytest.raises(ValueError, match=r"got 'reset': call reset\(\) before each test instead$"):
-        suite.isolation.isolated(RESET)
+        isolation.isolated(RESET)
     with pytest.raises(ValueError, match=r"expected 'topics' or 'records', got 'all'$"):
-        suite.isolation.isolated("all")
+        isolation.isolated("all")
 
 
 @BLOCK_MODES
@@ -86,23 +88,15 @@ def test_a_block_deletes_through_a_client_of_its_own(suite, monkeypatch):
         assert kafka.topics() == ["orders"]
 
 
-@pytest.mark.parametrize(
-    ("modes", "verbs"),
-    [
-        (None, []),
-        ([RESET], ["state/created"]),
-        ([RECORDS], ["state/created", "clients/track"]),
-    ],
-    ids=str,
-)
-def test_a_restarted_broker_tracks_only_what_the_shared_modes_need(suite, modes, verbs):
-    if modes:
-        suite.isolation.share(modes)
-    assert suite.isolation.keeps_schema_ids == bool(modes)
-    broker = Mock()
-    broker.control.send = broker.control.call = Mock(side_effect=ControlError("the control port is disabled"))
-    suite.isolation.on_restarted(broker)
-    assert [call.args[0] for call in broker.control.call.call_args_list] == verbs
+def test_a_restarted_broker_tracks_only_what_the_shared_modes_need(suite):
+    for modes, verbs in [([], []), ([RESET], ["state/created"]), ([RECORDS], ["state/created", "clients/track"])]:
+        if modes:
+            suite.isolation.share(modes)
+        assert suite.isolation.keeps_schema_ids == bool(modes)
+        broker = Mock()
+        broker.control.send = broker.control.call = Mock(side_effect=ControlError("the control port is disabled"))
+        suite.isolation.on_restarted(broker)
+        assert [call.args[0] for call in broker.control.call.call_args_list] == verbs
 
 
 def test_the_other_modes_send_no_request_for_the_mode_records(suite, monkeypatch):
@@ -127,18 +121,18 @@ def test_only_the_topics_of_a_seed_that_was_loaded_again_keep_their_records(suit
 
 
 @pytest.mark.parametrize("logs_requests", [False, True])
-def test_clearing_the_logs_leaves_a_request_log_disabled(suite, logs_requests):
-    suite.clear_requests, suite.state.begin_test, suite.state.logs_requests = Mock(), Mock(), logs_requests
-    suite.isolation.clear_logs()
-    assert (suite.clear_requests.called, suite.state.begin_test.called) == (logs_requests, True)
+def test_clearing_the_logs_leaves_a_request_log_disabled(logs_requests):
+    cluster, state = Mock(), Mock(logs_requests=logs_requests)
+    Isolation(cluster, state, Mock(), Mock()).clear_logs()
+    assert (cluster.clear_requests.called, state.begin_test.called) == (logs_requests, True)
 
 
-def test_the_mode_records_connects_again_only_if_a_test_has_closed_the_client(suite):
+def test_the_mode_records_connects_again_only_if_a_test_has_closed_the_client(suite, monkeypatch):
     suite.kafka.with_timeout = Mock(return_value=nullcontext(suite.raw))
     for is_closed in (False, True):
         with suite.test() as kafka:
             kafka.produce("orders", "old")
-            kafka._is_closed = is_closed
+            monkeypatch.setattr(cluster_isolation, "is_open", Mock(return_value=not is_closed))
         assert (suite.raw.consume("orders"), kafka.with_timeout.called) == ([], is_closed)
 
 
@@ -162,3 +156,17 @@ def test_the_mode_records_does_not_start_a_running_cluster(suite):
     suite.isolation.share(MODES)
     suite.isolation.modes[RECORDS].prepare(Circumstances(follows_test=True))
     suite.start.assert_not_called()
+
+
+def test_a_block_aborts_only_its_own_open_transactions_even_if_one_fails(suite):
+    view, outer, failing, serving = connection_of(suite.kafka).view, Mock(), Mock(side_effect=TimeoutError), []
+    with suite.test(TOPICS):
+        view.on_transaction(outer)
+    with suite.test():
+        view.on_transaction(outer)
+        with suite.isolation.isolated(RECORDS):
+            view.on_transaction(lambda: serving.append(suite.state.is_serving))
+            view.on_transaction(failing)
+            suite.stop()
+        assert (serving, failing.call_count, outer.call_count) == ([True], 1, 0)
+    assert outer.call_count == 1

@@ -24,25 +24,24 @@ def schemas(suite):
     return records and values(records)
 
 
-@pytest.mark.parametrize("change", ["none", "a schema", "a new topic"])
 @pytest.mark.parametrize("initial", [None, [], ["a", "b"]], ids=str)
-def test_the_topic_returns_to_its_state_before_the_test(suite, initial, change):
-    suite.state.registry = Mock()
-    if initial is not None:
+def test_the_topic_returns_to_its_state_before_the_test(suite, initial):
+    suite.state.registry, exists = Mock(), initial is not None
+    if exists:
         suite.raw.topic(SCHEMAS_TOPIC)
         register(suite, *initial)
-    with suite.test(TOPICS):
-        topic_id = initial is not None and suite.partition(SCHEMAS_TOPIC).topic_id
-        if change == "a schema":
-            register(suite, "c")
-        elif change == "a new topic" and initial is not None:
-            suite.raw.delete_topic(SCHEMAS_TOPIC)
-    assert schemas(suite) == initial
-    if initial is not None:
-        partition = suite.partition(SCHEMAS_TOPIC)
-        is_replaced = change != "none"
-        assert (partition.topic_id != topic_id, partition.log.config.compact) == (is_replaced, is_replaced)
-        assert list(suite.raw.offsets(SCHEMAS_TOPIC)) == [0]
+    for change in ("none", "a schema", "no topic")[: 2 + exists]:
+        with suite.test(TOPICS):
+            topic_id = exists and suite.partition(SCHEMAS_TOPIC).topic_id
+            if change == "a schema":
+                register(suite, "c")
+            elif change == "no topic":
+                suite.raw.delete_topic(SCHEMAS_TOPIC)
+        assert schemas(suite) == initial, change
+        if exists:
+            partition, is_replaced = suite.partition(SCHEMAS_TOPIC), change != "none"
+            assert (partition.topic_id != topic_id, partition.log.config.compact) == (is_replaced, is_replaced)
+            assert list(suite.raw.offsets(SCHEMAS_TOPIC)) == [0]
 
 
 def test_the_schemas_from_before_a_registry_that_the_test_starts_stay(suite):

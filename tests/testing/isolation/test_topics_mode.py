@@ -171,15 +171,18 @@ def test_the_report_names_the_topics_of_fixtures_that_were_deleted_under_a_consu
     assert suite.report(RESET) == []
 
 
-@pytest.mark.parametrize(("follows_test", "is_own"), [(True, True), (True, False), (False, True)])
-def test_leftovers_are_reported_for_the_tests_own_cluster_after_another_test(suite, follows_test, is_own):
+def test_leftovers_are_reported_for_the_tests_own_cluster_after_another_test(suite):
     suite.isolation.share(MODES)
     suite.raw.produce("stock", "tea")
-    steps = suite.isolation.modes[TOPICS]
-    steps.prepare(Circumstances(follows_test) if is_own else Circumstances(follows_test, is_own=False))
-    assert suite.report(TOPICS)[:1] == [EXISTED.format("stock", {0: 1})] * (follows_test and is_own)
-    finish(suite, TOPICS)
-    assert suite.report(TOPICS) == []
+    for test, lines in [
+        (Circumstances(follows_test=True), [EXISTED.format("stock", {0: 1})]),
+        (Circumstances(follows_test=True, is_own=False), []),
+        (Circumstances(follows_test=False), []),
+    ]:
+        suite.isolation.modes[TOPICS].prepare(test)
+        assert suite.report(TOPICS)[:1] == lines
+        finish(suite, TOPICS)
+        assert suite.report(TOPICS) == []
 
 
 def test_reading_the_records_of_an_earlier_test_causes_a_note_but_reading_lasting_ones_does_not(suite):
@@ -211,20 +214,16 @@ def test_a_restore_by_the_test_removes_the_reason_for_that_note(suite):
 
 
 @pytest.mark.parametrize("mode", [TOPICS, RESET])
-def test_the_records_that_the_mode_records_hides_are_visible_from_the_first_step(suite, mode):
-    with suite.test(RECORDS):
-        pass
+def test_nothing_is_hidden_from_the_first_step_on_but_the_tests_period_counts_for_later_tests(suite, mode):
+    suite.isolation.share(MODES)
     view, steps = connection_of(suite.kafka).view, suite.isolation.modes[mode]
     for step in (lambda: steps.prepare(Circumstances(follows_test=False)), steps.begin_test):
         view.hides = True
         step()
         assert not view.hides
-
-
-@pytest.mark.parametrize("mode", [TOPICS, RESET])
-def test_a_record_that_was_made_during_a_test_in_this_mode_is_late_in_the_next(suite, mode):
-    with suite.test(mode):
+    with suite.period():
         made_ms = suite.now_ms()
+    finish(suite, mode)
     with suite.test(RECORDS) as kafka:
         suite.raw.produce("orders", "late", timestamp=made_ms)
         assert kafka.consume("orders") == []
