@@ -40,6 +40,8 @@ def simulated_suite(brokers=1):
     """Yield a `Suite` whose cluster has the empty topic `orders`. The tests' periods are in simulated time."""
     with pytest.MonkeyPatch.context() as patch, ExitStack() as stack:
         patch.setattr("blumfeld.testing.simulation.cluster.Node", _node_with_adjustable_clock)
+        # Nothing here reads the event log, and changing the log levels at every request is slow.
+        patch.setattr("blumfeld.testing.simulation.universe.capture_logs", lambda *_: nullcontext())
         suite = Suite(stack.enter_context(tracked_cluster(brokers)))
         for module in ("view", "kafka"):
             patch.setattr(f"blumfeld.testing.{module}.wall_time", lambda: suite.now_ms() / 1000)
