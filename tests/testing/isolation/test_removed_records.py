@@ -80,8 +80,8 @@ def test_a_parked_fetch_waits_for_the_next_record(suite, offset, version):
 
 def test_a_fetch_that_is_parked_during_the_removal_gets_no_error(suite):
     client = suite.world.connect()
-    with suite.test() as kafka:
-        transaction = kafka.transaction()
+    with suite.test():
+        transaction = suite.raw.transaction()
         transaction.produce("orders", "open")
         partitions = [{"partition": 0, "fetch_offset": 0, "partition_max_bytes": 1000}]
         fields = {"topics": [{"topic_id": "orders", "partitions": partitions}], "isolation_level": 1}
@@ -94,8 +94,8 @@ def test_a_fetch_that_is_parked_during_the_removal_gets_no_error(suite):
 
 @pytest.mark.parametrize("end", ["commit", "abort"])
 def test_a_transaction_that_spans_two_tests_keeps_its_outcome(suite, end):
-    with suite.test() as kafka:
-        transaction = kafka.transaction()
+    with suite.test():
+        transaction = suite.raw.transaction()
         transaction.produce("orders", "old")
     with suite.test() as kafka:
         transaction.produce("orders", "in the transaction")
