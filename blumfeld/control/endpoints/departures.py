@@ -53,7 +53,7 @@ class OpenTransaction(NamedTuple):
 
 def list_owners(node: Node) -> dict[str, Any]:
     """List the group members and open transactions of this coordinator, and whether their clients have departed."""
-    log, broker = node.component(FaultInjector).log(RequestLog), cast("Broker", node.member)
+    log, broker = node.component(FaultInjector).log(RequestLog, for_tracking=True), cast("Broker", node.member)
     peers = (peer for listener in node.listeners for peer in listener.peers if not peer.client_information.closed_by)
     connections = filter(None, (log.connections.get((peer.listener, peer.connection_id)) for peer in peers))
     return {
@@ -68,7 +68,7 @@ async def remove_departed(node: Node, *, in_use: list[Any] | None = None) -> dic
 
     The transactional IDs `in_use` are kept. Respond like `clients/owners` once the abort markers are written.
     """
-    log, broker = node.component(FaultInjector).log(RequestLog), cast("Broker", node.member)
+    log, broker = node.component(FaultInjector).log(RequestLog, for_tracking=True), cast("Broker", node.member)
     departed = [member for member in _members(broker, log) if member.presence == "departed"]
     replies = [_remove(broker, member) for member in departed]
     aborted = [

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 def track(node: Node) -> dict[str, Any]:
     """Start tracking clients. Return whether an application has connected, and a mark for `clients/fetching`."""
-    tracker = node.component(FaultInjector).log(RequestLog).tracker
+    tracker = node.component(FaultInjector).log(RequestLog, for_tracking=True).tracker
     if not tracker.has_clients:  # a client may have been idle since before tracking started
         names = (peer.client_information.client_id for listener in node.listeners for peer in listener.peers)
         tracker.has_clients = any(name and not is_internal_client(name) for name in names)
@@ -38,7 +38,7 @@ def list_fetching(node: Node, *, after: dict[str, int] | None = None) -> list[di
     """
     if after is not None and not all(isinstance(value, int) for value in after.values()):
         raise BadRequest("after must be the mark from a response of clients/track")
-    log, broker = node.component(FaultInjector).log(RequestLog), cast("Broker", node.member)
+    log, broker = node.component(FaultInjector).log(RequestLog, for_tracking=True), cast("Broker", node.member)
     if after is None:
         keys = [(peer.listener, peer.connection_id) for listener in node.listeners for peer in listener.peers]
     else:
@@ -84,7 +84,8 @@ def list_reads(node: Node, *, topic: str, groups: list[Any] | None = None) -> di
     """List what each client ID has read from a topic, and the client IDs that have used each of `groups`."""
     if not all(isinstance(group, str) for group in groups or ()):
         raise BadRequest("groups must be a list of group IDs")
-    tracker, broker = node.component(FaultInjector).log(RequestLog).tracker, cast("Broker", node.member)
+    tracker = node.component(FaultInjector).log(RequestLog, for_tracking=True).tracker
+    broker = cast("Broker", node.member)
     found, now_s = broker.image.topics.get(topic), broker.env.clock.monotonic()
     partitions = [] if found is None else [(found.id, index) for index in broker.replicas.partitions_of_id(found.id)]
     return {

@@ -42,6 +42,7 @@ class FaultInjector(Middleware):
         self._broker = cast("Broker", node.member)
         self._faults: dict[str, Fault] = {}
         self._log: RequestLog | None = None
+        self._is_only_tracking = False
         self.chaos: Chaos | None = None
         node.on_stop.append(self.clear)
 
@@ -85,11 +86,18 @@ class FaultInjector(Middleware):
         self.chaos = chaos
         self._update_middleware()
 
-    def log(self, factory: type[RequestLog]) -> RequestLog:
-        """Return the request log. The first call starts request logging."""
+    def log(self, factory: type[RequestLog], *, for_tracking: bool = False) -> RequestLog:
+        """Return the request log. The first call starts request logging.
+
+        The test kit tracks clients on its own initiative, which a user's log must not show. The entries therefore
+        begin at the first call without `for_tracking`.
+        """
         if self._log is None:
-            self._log = factory(self._broker)
+            self._log, self._is_only_tracking = factory(self._broker), for_tracking
             self._update_middleware()
+        elif self._is_only_tracking and not for_tracking:
+            self._log.entries.clear()
+            self._is_only_tracking = False
         return self._log
 
     def stop_log(self) -> None:
