@@ -221,7 +221,7 @@ class Cluster:
         self._kafka: Kafka | None = None
         self._control_port: ClusterPort | None = None
         self._has_started = False
-        self._service_client: Kafka | None = None
+        self._kit_service_client: Kafka | None = None
         """The client that watches the programs of `run`. A test may close `kafka`."""
         self._kit_state = ClusterState(
             self.brokers,
@@ -438,9 +438,9 @@ class Cluster:
         if self._kafka is not None:
             self._kafka.close()
             self._kafka = None
-        if self._service_client is not None:
-            self._service_client.close()
-            self._service_client = None
+        if self._kit_service_client is not None:
+            self._kit_service_client.close()
+            self._kit_service_client = None
         if self._control_port is not None:
             self._control_port.shut_down()
             self._control_port = None
@@ -676,8 +676,8 @@ class Cluster:
         from blumfeld.testing.services.target import Target
 
         def connect() -> Connection:
-            self._service_client = self._service_client or self._connect()
-            return connection_of(self._service_client)
+            self._kit_service_client = self._kit_service_client or self._connect()
+            return connection_of(self._kit_service_client)
 
         start_brokers = self.isolation_steps.start_brokers
         return Target(
@@ -713,7 +713,7 @@ class Cluster:
         Raises:
             ValueError: If the mode is unknown.
         """
-        return sharing.isolated_block(lambda: self.bootstrap_servers, self.isolation_steps.isolated(mode))
+        return sharing.isolated_block(lambda: self.bootstrap_servers, lambda: self.isolation_steps.isolated(mode))
 
     def reset(self) -> None:
         """Delete all topics, groups, transactions, dynamic configs and quotas. Clients stay connected.

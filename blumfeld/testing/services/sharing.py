@@ -81,9 +81,14 @@ def stop_programs(cluster: ClusterState) -> None:
 
 
 @contextmanager
-def isolated_block(get_servers: Callable[[], str], isolation: AbstractContextManager[None]) -> Iterator[None]:
-    """Run a block of `Cluster.isolated` as a test, whose programs end before the cleanup of `isolation`."""
-    with isolation, ExitStack() as stack:
+def isolated_block(
+    get_servers: Callable[[], str], isolate: Callable[[], AbstractContextManager[None]]
+) -> Iterator[None]:
+    """Run a block of `Cluster.isolated` as a test, whose programs end before the cleanup of `isolate`.
+
+    As a decorator, the result runs once for each call, so it must create its own isolation each time.
+    """
+    with isolate(), ExitStack() as stack:
         begin_test(get_servers())
         owners.append(owner := Owner(is_test=True))
         stack.callback(owners.remove, owner)
