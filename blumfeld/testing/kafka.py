@@ -907,6 +907,11 @@ def connection_of(kafka: Kafka) -> Connection:
     return kafka._kit_connection
 
 
+def produce_unchanged(kafka: Kafka, topic: str, messages: Sequence[WireMessage]) -> None:
+    """Produce the test kit's own records. A subclass or a patch of `produce_messages` could change or count them."""
+    kafka._run(kafka._producer.send(topic, messages, now_ms=kafka._now_ms()))
+
+
 def is_open(kafka: Kafka) -> bool:
     """Return whether a client has not been closed."""
     return not kafka._kit_is_closed

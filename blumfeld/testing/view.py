@@ -114,6 +114,8 @@ class View:
         """Report the late records, and return the records that the test sees."""
         if self._began_ms is None or not self._earlier_tests_ms:
             return records
+        if not self.hides and not any(map(self._is_late, records)):
+            return records  # reading the clock would count as a call of a test's mock
         now_s: object = time.time()  # a producer in this process stamps its records with this clock, even a mocked one
         self._is_clock_behind |= isinstance(now_s, int | float) and self._is_in_earlier_test(int(now_s * 1000))
         if self._is_clock_behind:

@@ -14,7 +14,7 @@ from blumfeld.client.errors import RequestFailed
 from blumfeld.client.producing import Message
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.registry import SCHEMAS_TOPIC
-from blumfeld.testing.kafka import Kafka, connection_of
+from blumfeld.testing.kafka import Kafka, connection_of, produce_unchanged
 
 if TYPE_CHECKING:
     from blumfeld.client.consumer.consumer import Consumed
@@ -52,4 +52,4 @@ def restore(kafka: Kafka, saved: Sequence[Consumed] | None) -> None:
             raise
     if saved:
         messages = [Message(record.value, record.key) for record in saved]
-        Kafka.produce_messages(kafka, SCHEMAS_TOPIC, messages)  # a subclass may encrypt what it produces
+        produce_unchanged(kafka, SCHEMAS_TOPIC, messages)

@@ -9,7 +9,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.registry import SCHEMAS_TOPIC
 from blumfeld.testing.isolation import MODES, TOPICS, registry_cleanup
 from blumfeld.testing.isolation.mode import Circumstances
-from blumfeld.testing.kafka import connection_of
+from blumfeld.testing.kafka import Kafka, connection_of
 from tests.testing.isolation.simulated_suite import values
 
 
@@ -42,6 +42,15 @@ def test_the_topic_returns_to_its_state_before_the_test(suite, initial):
             partition, is_replaced = suite.partition(SCHEMAS_TOPIC), change != "none"
             assert (partition.topic_id != topic_id, partition.log.config.compact) == (is_replaced, is_replaced)
             assert list(suite.raw.offsets(SCHEMAS_TOPIC)) == [0]
+
+
+def test_the_cleanup_is_no_call_of_a_patched_method(suite, monkeypatch):
+    suite.state.registry = Mock()
+    register(suite, "a")
+    with suite.test(TOPICS):
+        register(suite, "b")
+        monkeypatch.setattr(Kafka, "produce_messages", produce := Mock())
+    assert (schemas(suite), produce.called) == (["a"], False)
 
 
 def test_the_schemas_from_before_a_registry_that_the_test_starts_stay(suite):
