@@ -68,7 +68,7 @@ def automatic_commit_due_s(connection: Connection, group: str, topic: str, waite
     return AUTOMATIC_COMMIT_S - min(ages_s, default=AUTOMATIC_COMMIT_S)
 
 
-def wait_for_first_fetch(connection: Connection, group: str) -> None:
+def wait_for_first_fetch(connection: Connection, group: str, limit_s: float = FIRST_FETCH_S) -> None:
     """Wait briefly until the members of a stable group fetch all their partitions, and so know their start offsets.
 
     This never fails for a missing fetch, because a consumer in the calling thread cannot fetch meanwhile.
@@ -95,7 +95,7 @@ def wait_for_first_fetch(connection: Connection, group: str) -> None:
                 seen.update((each.id, partition) for partition in each.current.intersection(expected))
         return connections is None or Counter(partition for _, partition in seen) >= expected
 
-    connection.poll(has_fetched, FIRST_FETCH_S)
+    connection.poll(has_fetched, min(FIRST_FETCH_S, limit_s))
 
 
 async def _expected_fetchers(connection: Connection, group: str, lookalikes: list[str]) -> Counter[tuple[str, int]]:

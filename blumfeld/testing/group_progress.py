@@ -185,8 +185,9 @@ def wait_for_assignment(connection: Connection, group: str, members: int, timeou
     __tracebackhide__ = True
     description = f"group {group} has {members} assigned member(s)"
     consumer_reads.start_tracking(connection)
+    deadline_s = polling.now_s() + (connection.timeout_s if timeout is None else arguments.seconds("timeout", timeout))
     _wait(connection, lambda: waiting.assigned(connection.client, group, members), group, description, timeout)
-    consumer_reads.wait_for_first_fetch(connection, group)
+    consumer_reads.wait_for_first_fetch(connection, group, deadline_s - polling.now_s())
 
 
 def wait_until_consumed(kafka: Client, connection: Connection, group: str, topic: str, timeout: Seconds | None) -> None:

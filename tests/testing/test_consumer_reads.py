@@ -159,6 +159,13 @@ def test_the_wait_for_an_assignment_includes_the_first_fetch(world, monkeypatch,
     assert seconds <= waited_s < seconds + 0.3
 
 
+@pytest.mark.parametrize(("timeout", "seconds"), [(0, 0), (0.4, 0.4), (5, 1)])
+def test_the_wait_for_the_first_fetch_ends_at_the_timeout(world, monkeypatch, timeout, seconds):
+    Consumer(world)
+    waited_s, _ = timed(world, monkeypatch, lambda: world.kafka.wait_for_assignment("shop", timeout=timeout), {})
+    assert seconds <= waited_s < seconds + 0.3
+
+
 def test_a_fetch_from_before_a_rebalance_does_not_count_for_the_new_member(world, monkeypatch):
     first, second = Consumer(world), world.connect()
     first.fetch(0)
