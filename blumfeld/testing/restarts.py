@@ -42,8 +42,14 @@ class RecordLoss:
 
     def measure(self) -> None:
         """Note which topics have records. If the brokers are stopped or paused, the earlier result still applies."""
-        if self._is_enabled and (connection := self._connect()):
-            self.held = _read(connection)
+        if not self._is_enabled:
+            return
+        try:
+            connection = self._connect()
+        except (OSError, RuntimeError):  # a new client needs a thread, which Python 3.12 refuses to an atexit handler
+            self.held = None
+        else:
+            self.held = _read(connection) if connection else self.held
 
     def before_outage(self) -> None:
         """Measure the records if they cannot survive a broker's stop."""

@@ -148,3 +148,15 @@ def test_warning_is_logged_outside_pytest_if_warnings_are_errors(caplog):
     with warnings.catch_warnings(action="error"):
         notices.warn_without_failing("lost")
     assert caplog.messages == ["lost"]
+
+
+@pytest.mark.slow
+def test_a_cluster_stops_although_no_thread_can_start(monkeypatch):
+    def refuse(*arguments):
+        raise RuntimeError("can't create new thread at interpreter shutdown")
+
+    cluster = Cluster().start()
+    with monkeypatch.context() as patch:
+        patch.setattr("blumfeld.testing.kafka.ClientThread", refuse)
+        cluster.stop()
+    assert not cluster.is_running
