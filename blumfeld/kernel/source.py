@@ -62,42 +62,43 @@ def _encode_varint(value: int) -> bytes:
 
 def _read_prefix(data: bytes, position: int) -> tuple[int, int, int, int]:
     """Return a record's end, its timestamp delta, its offset delta and the position of its key length."""
-    size = data[position]
-    if not size & 0x81:
-        size >>= 1
+    low = data[position]
+    if not low & 0x81:
+        size = low >> 1
         position += 1
-    elif not size & 1 and data[position + 1] < 0x80:
-        size = (size >> 1) + (data[position + 1] - 1) * 64
+    elif not low & 1 and (high := data[position + 1]) < 0x80:
+        size = (low & 0x7F) >> 1 | high << 6
         position += 2
     else:
         size, position = _read_varint(data, position, 32)
     end = position + size
     if size <= 0 or end > len(data):
         raise ValueError(f"a record declares {size} bytes, but {len(data) - position} remain")
-    timestamp_delta = data[position + 1]  # follows the unused attributes
-    if not timestamp_delta & 0x81:
-        timestamp_delta >>= 1
+    low = data[position + 1]  # follows the unused attributes
+    if not low & 0x81:
+        timestamp_delta = low >> 1
         position += 2
     else:
         timestamp_delta, position = _read_varint(data, position + 1, 64)
-    offset_delta = data[position]
-    if not offset_delta & 0x81:
-        return end, timestamp_delta, offset_delta >> 1, position + 1
-    if not offset_delta & 1 and data[position + 1] < 0x80:
-        return end, timestamp_delta, (offset_delta >> 1) + (data[position + 1] - 1) * 64, position + 2
-    offset_delta, position = _read_varint(data, position, 32)
+    low = data[position]
+    position += 1
+    if not low & 0x81:
+        return end, timestamp_delta, low >> 1, position
+    if not low & 1 and (high := data[position]) < 0x80:
+        return end, timestamp_delta, (low & 0x7F) >> 1 | high << 6, position + 1
+    offset_delta, position = _read_varint(data, position - 1, 32)
     return end, timestamp_delta, offset_delta, position
 
 
 def _skip_field(data: bytes, position: int) -> int:
     """Return the position after a key or value, which may be beyond the end of the data."""
-    size = data[position]
-    if not size & 0x81:
-        return position + 1 + (size >> 1)
-    if size == 1:  # null
+    low = data[position]
+    if not low & 0x81:
+        return position + (1 + (low >> 1))
+    if low == 1:  # null
         return position + 1
-    if not size & 1 and data[position + 1] < 0x80:
-        return position + 2 + (size >> 1) + (data[position + 1] - 1) * 64
+    if not low & 1 and (high := data[position + 1]) < 0x80:
+        return position + (2 + ((low & 0x7F) >> 1 | high << 6))
     size, position = _read_varint(data, position, 32)
     if size < -1:
         raise ValueError(f"a key or value has the invalid length {size}")
