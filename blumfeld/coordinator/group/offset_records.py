@@ -18,9 +18,11 @@ from blumfeld.protocol.primitives import ZERO_UUID
 OFFSET_VERSION: Final = 4
 EXPIRING_OFFSET_VERSION: Final = 1
 _PARTITION: Final = Struct(">i")
-_PLAIN_VALUE: Final = Struct(">hqiBq")
-"""A version 4 value up to its tagged fields, if its metadata is empty."""
-_EMPTY_STRING: Final = 1
+_VALUE_START: Final = Struct(">hqiB")
+"""A version 4 value up to its metadata: the version, the offset, the leader epoch and the metadata's size plus 1."""
+_MAX_SHORT_METADATA_BYTES: Final = 126
+"""The longest metadata whose size prefix, a varint, has one byte."""
+_TIMESTAMP: Final = Struct(">q")
 _NO_TAGS: Final = b"\x00"
 _TOPIC_ID_TAG: Final = b"\x01\x00\x10"  # One tagged field, whose tag is 0 and whose size is 16.
 
@@ -98,13 +100,14 @@ def offset_commit(group_id: str, topic: str, partition: int, committed: Committe
         topic_id=ZERO_UUID if expires else committed.topic_id,
     )
     key_bytes = _key_prefix(group_id, topic) + _PARTITION.pack(partition)
-    if expires or value.metadata:
+    metadata = value.metadata.encode()
+    if expires or len(metadata) > _MAX_SHORT_METADATA_BYTES:
         version = EXPIRING_OFFSET_VERSION if expires else OFFSET_VERSION
         return LogRecord(key, value, key_bytes, encode_value(value, version))
     # Almost every commit has this form, for which the generic encoder takes three times as long.
-    fields = _PLAIN_VALUE.pack(OFFSET_VERSION, value.offset, value.leader_epoch, _EMPTY_STRING, value.commit_timestamp)
+    start = _VALUE_START.pack(OFFSET_VERSION, value.offset, value.leader_epoch, len(metadata) + 1)
     tags = _NO_TAGS if value.topic_id == ZERO_UUID else _TOPIC_ID_TAG + value.topic_id
-    return LogRecord(key, value, key_bytes, fields + tags)
+    return LogRecord(key, value, key_bytes, start + metadata + _TIMESTAMP.pack(value.commit_timestamp) + tags)
 
 
 @lru_cache(maxsize=1024)

@@ -9,13 +9,16 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from blumfeld.coordinator.group import records
 from blumfeld.coordinator.group.classic import ClassicGroup
 from blumfeld.coordinator.group.member import Client, Member, MemberProtocol
 from blumfeld.coordinator.group.offset_records import CommittedOffset, offset_commit, offset_tombstone
 from blumfeld.coordinator.runtime.decision import LogRecord
-from blumfeld.protocol.messages.coordinator_log import encode_value
+from blumfeld.protocol.messages.coordinator_log import encode_key, encode_value
+from blumfeld.protocol.primitives import ZERO_UUID
 from tests.coordinator.fake_log import contents
 from tests.interop.java import java_command, require_java
 
@@ -125,3 +128,24 @@ def test_group_record_has_each_members_latest_metadata() -> None:
         [(b"new", 4), (b"old", 1)],
         [(b"newer", 4), (b"other", 1)],
     ]
+
+
+@given(
+    offset=st.integers(-(2**63), 2**63 - 1),
+    leader_epoch=st.integers(-(2**31), 2**31 - 1),
+    metadata=st.text(max_size=200),
+    timestamp=st.integers(-(2**63), 2**63 - 1),
+    topic_id=st.just(ZERO_UUID) | st.binary(min_size=16, max_size=16),
+)
+def test_an_offset_has_the_bytes_of_the_generic_encoder(
+    offset: int, leader_epoch: int, metadata: str, timestamp: int, topic_id: bytes
+) -> None:
+    record = offset_commit("g", "orders", 3, CommittedOffset(offset, leader_epoch, metadata, timestamp, -1, topic_id))
+    assert (record.key_bytes, record.value_bytes) == (encode_key(record.key), encode_value(record.value, 4))
+
+
+@pytest.mark.parametrize("character", ["m", "é", "€"])
+def test_offset_metadata_of_every_size_has_the_bytes_of_the_generic_encoder(character: str) -> None:
+    for length in range(300):
+        record = offset_commit("g", "orders", 3, CommittedOffset(42, 7, character * length, NOW, topic_id=TOPIC_ID))
+        assert record.value_bytes == encode_value(record.value, 4), length
