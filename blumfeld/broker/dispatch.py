@@ -317,6 +317,7 @@ class Dispatcher:
     def _decoder(self, api: Api, request_type: type[Request], handler: Handler) -> Start:
         """Return the function that checks the version of a request, decodes it and calls `handler`."""
         subject, key, first_version, last_version = self._subject, int(api.key), api.first_version, api.last_version
+        decode = request_type.decode
 
         def start(peer: Peer, frame: bytearray, version: int, waited_s: float) -> list[Buffer] | PendingResponse | None:
             if not first_version <= version <= last_version:
@@ -331,7 +332,7 @@ class Dispatcher:
                 handling = self._decode_and_handle(request_type, handler, Context(header, peer), body)
                 pending.wait_for(handling if self.is_droppable(frame) else asyncio.shield(handling))
                 return pending
-            request = request_type.decode(body, version)
+            request = decode(body, version)
             response = handler(subject, Context(header, peer), request)
             if isinstance(response, (Response, EncodedResponse)):
                 return encode_response(header.correlation_id, version, response)

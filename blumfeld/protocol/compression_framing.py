@@ -16,6 +16,7 @@ changes no compressed block, and it leaves the detection of corrupt blocks to th
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import lru_cache
 from struct import Struct
 from typing import Final
 
@@ -80,8 +81,8 @@ def decompress_lz4_blocks(data: Buffer, max_bytes: int) -> bytes | None:
     This avoids the copies that the library's frame reader makes. Return None if the frame has a rare option, is corrupt
     or needs larger buffers. The frame reader then decides.
     """
+    import cramjam
     import xxhash
-    from cramjam import DecompressionError, lz4
 
     flags, max_block_bytes = data[4], _LZ4_MAX_BLOCK_BYTES.get(data[5])
     if flags & ~_LZ4_CONTENT_CHECKSUM != _LZ4_VERSION | _LZ4_INDEPENDENT or max_block_bytes is None:
@@ -96,8 +97,8 @@ def decompress_lz4_blocks(data: Buffer, max_bytes: int) -> bytes | None:
             return None
         position += _LZ4_SIZE.size + size
         try:  # `decompress_block_into` would also accept a block with a size prefix, which no client can read.
-            blocks.append(lz4.decompress_block(_LZ4_SIZE.pack(capacity) + data[position - size : position]))
-        except DecompressionError:
+            blocks.append(cramjam.lz4.decompress_block(_LZ4_SIZE.pack(capacity) + data[position - size : position]))
+        except cramjam.DecompressionError:
             return None
     content, checksum = b"".join(blocks), data[position + _LZ4_SIZE.size :]
     return None if checksum and checksum != _LZ4_SIZE.pack(xxhash.xxh32_intdigest(content)) else content
@@ -113,6 +114,7 @@ def standardize_lz4(data: Buffer) -> bytes:
     return b"".join((data[:4], descriptor, bytes([_lz4_header_checksum(descriptor)]), data[start:end], _LZ4_END_MARK))
 
 
+@lru_cache(maxsize=16)
 def _lz4_header_checksum(descriptor: bytes) -> int:
     import xxhash
 
@@ -124,9 +126,9 @@ def _scan_lz4(data: Buffer, on_block: Callable[[], None] | None) -> tuple[int, i
     """Return the start and end of the blocks that Kafka reads, and whether `data` is one standard frame."""
     length = len(data)
     magic, flags = _LZ4_START.unpack_from(data) if length >= _LZ4_START.size else (0, 0)
-    if magic in _LZ4_SKIPPABLE_MAGICS:
-        raise UnsupportedFraming("Kafka's clients cannot read a skippable lz4 frame. Write one ordinary frame")
     if magic != _LZ4_MAGIC:
+        if magic in _LZ4_SKIPPABLE_MAGICS:
+            raise UnsupportedFraming("Kafka's clients cannot read a skippable lz4 frame. Write one ordinary frame")
         raise CorruptCompression("lz4: the data does not start with a frame header")
     if not flags & _LZ4_INDEPENDENT:
         raise UnsupportedFraming(

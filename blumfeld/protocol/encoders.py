@@ -76,7 +76,8 @@ class _Packers(dict[int, Any]):
         return pack
 
 
-_LENGTHS: Final = _Lengths()
+_encode_length: Final = _Lengths().__getitem__
+"""A function that encodes an unsigned varint. For a subclass of dict, the call is faster than a subscript."""
 _PACKERS: Final = {(compact, code): _Packers(compact, code) for compact in (True, False) for code in FIXED.values()}
 
 
@@ -87,9 +88,9 @@ def _tagged_section(known: dict[int, bytes], unknown: dict[int, bytes] | None) -
     ascending tag order. `unknown` holds any other tagged fields.
     """
     fields = dict(sorted({**unknown, **known}.items())) if unknown else known
-    pieces = [_LENGTHS[len(fields)]]
+    pieces = [_encode_length(len(fields))]
     for tag, value in fields.items():
-        pieces += (_LENGTHS[tag], _LENGTHS[len(value)], value)
+        pieces += (_encode_length(tag), _encode_length(len(value)), value)
     return b"".join(pieces)
 
 
@@ -104,7 +105,7 @@ class _EncoderSource:
         self._out = "out"
         self._is_one_piece = False  # whether `_out` is assigned a single piece instead of being a list
         self._source.globals.update(
-            lengths=_LENGTHS,
+            encode_length=_encode_length,
             tagged_section=_tagged_section,
             unsupported=self._unsupported,
             too_long=self._too_long,
@@ -163,13 +164,13 @@ class _EncoderSource:
             self._write(code, length)
             self._flush()
         elif not self._pending:
-            self._append(f"lengths[{length}]")
+            self._append(f"encode_length({length})")
         else:
             with self._source.block(f"if {length} < 128:"):
                 self._append(self._packed([*self._pending, ("B", length)]))
             with self._source.block("else:"):
                 self._flush()
-                self._append(f"lengths[{length}]")
+                self._append(f"encode_length({length})")
 
     def _struct(self, struct: type[Struct], x: str) -> None:
         """Generate the code that encodes the struct in the variable `x`.

@@ -9,7 +9,7 @@ Invariant: for any input, reading a batch terminates, uses memory bounded by `ma
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from enum import IntEnum
 from struct import Struct
 from struct import error as struct_error
@@ -278,8 +278,8 @@ def build_batch(
         base_sequence,
         len(records),
     )
-    crc = crc32c(header[ATTRIBUTES_AT:] + payload)
-    return b"".join((header[:CRC_AT], _CRC.pack(crc), header[ATTRIBUTES_AT:], payload))
+    checksummed = header[ATTRIBUTES_AT:] + payload
+    return header[:CRC_AT] + _CRC.pack(crc32c(checksummed)) + checksummed
 
 
 def replace_payload(batch: RecordBatch, codec: int, payload: bytes) -> bytes:
@@ -308,35 +308,35 @@ class _Varints(dict[int, bytes]):
         return encoded
 
 
-_VARINTS: Final = _Varints()
+_varint: Final[Callable[[int], bytes]] = _Varints().__getitem__
+"""A function that encodes a zigzag varint. For a subclass of dict, the call is faster than a subscript."""
 
 
 def _encode_records(records: Sequence[Record], base_offset: int, base_timestamp: int) -> bytes:
-    varints = _VARINTS
     pieces: list[bytes] = []
     for offset, timestamp, key, value, headers in records:
         body = b"".join(
             (
                 b"\0",
-                varints[timestamp - base_timestamp],
-                varints[offset - base_offset],
-                b"\x01" if key is None else varints[len(key)],
+                _varint(timestamp - base_timestamp),
+                _varint(offset - base_offset),
+                b"\x01" if key is None else _varint(len(key)),
                 key or b"",
-                b"\x01" if value is None else varints[len(value)],
+                b"\x01" if value is None else _varint(len(value)),
                 value or b"",
                 _encode_headers(headers) if headers else b"\0",
             )
         )
-        pieces += (varints[len(body)], body)
+        pieces += (_varint(len(body)), body)
     return b"".join(pieces)
 
 
 def _encode_headers(headers: Sequence[Header]) -> bytes:
-    pieces = [_VARINTS[len(headers)]]
+    pieces = [_varint(len(headers))]
     for name, value in headers:
         key = name.encode()
-        pieces += (_VARINTS[len(key)], key)
-        pieces += (b"\x01",) if value is None else (_VARINTS[len(value)], value)
+        pieces += (_varint(len(key)), key)
+        pieces += (b"\x01",) if value is None else (_varint(len(value)), value)
     return b"".join(pieces)
 
 

@@ -85,11 +85,14 @@ def _existing_topics(
             rejected.append(_error_response(topic, topic.partitions, error))
             continue
         topic.name, topic.topic_id = found.name, found.id
-        missing = [p for p in topic.partitions if p.partition_index not in found.partitions]
+        existing: list[OffsetCommitRequestPartition] = []
+        missing: list[OffsetCommitRequestPartition] = []
+        for partition in topic.partitions:
+            (existing if partition.partition_index in found.partitions else missing).append(partition)
+        topic.partitions = existing
         if missing:
             rejected.append(_error_response(topic, missing, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
-            topic.partitions = [p for p in topic.partitions if p.partition_index in found.partitions]
-        if topic.partitions or not missing:
+        if existing or not missing:
             known.append(topic)
     return known
 

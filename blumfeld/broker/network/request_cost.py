@@ -41,7 +41,7 @@ class RequestCostPredictor:
 
     def is_quick(self, key: int, size: int) -> bool:
         """Return whether a request with this API key and size will probably be fast."""
-        return bool(self._quick >> key & 1) or (size <= SHORT_BYTES and not self._long >> key & 1)
+        return self._quick >> key & 1 == 1 or (size <= SHORT_BYTES and not self._long >> key & 1)
 
     def record(self, key: int, time_s: float) -> None:
         """Update the fast or slow prediction for an API key from a measured processing time.

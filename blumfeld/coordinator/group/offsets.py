@@ -41,6 +41,10 @@ _FOREVER: Final = (1 << 63) - 1
 MIN_RECORD_BYTES: Final = 40
 """A lower bound on the size of an offset commit record."""
 
+# Globals are several times faster to read than enum members.
+_NONE: Final = ErrorCode.NONE
+_COMPLETING_REBALANCE: Final = GroupState.COMPLETING_REBALANCE
+
 _GroupResult = OffsetFetchResponse.Group
 _PartitionResult = OffsetFetchResponse.Group.Topic.Partition
 
@@ -104,13 +108,12 @@ class Offsets:
         A partition whose metadata is too large fails without affecting the other partitions.
         """
         error = self._validate_commit(request, version) or self._validate_size(request)
-        if error is not ErrorCode.NONE:
+        if error is not _NONE:
             self._config.groups_reset.on_response(request.member_id, error)
             return Decision(responses=[Completion(ticket, commit_response(request, error))])
         retention_ms = request.retention_time_ms
         expire_timestamp_ms = -1 if retention_ms == -1 else min(now_ms + retention_ms, _FOREVER)
-        response = commit_response(request, ErrorCode.NONE)
-        return Decision(self._records(request, response, now_ms, expire_timestamp_ms), [Completion(ticket, response)])
+        return self._accept(request, ticket, now_ms, expire_timestamp_ms)
 
     def commit_in_transaction(
         self, request: OffsetCommitRequest, version: int, ticket: Ticket, now_ms: int
@@ -121,32 +124,34 @@ class Offsets:
         a member ID or an instance ID.
         """
         error = self._validate_transactional_commit(request, version) or self._validate_size(request)
-        response = commit_response(request, error)
-        if error is not ErrorCode.NONE:
-            return Decision(responses=[Completion(ticket, response)])
-        return Decision(self._records(request, response, now_ms, -1), [Completion(ticket, response)])
+        if error is not _NONE:
+            return Decision(responses=[Completion(ticket, commit_response(request, error))])
+        return self._accept(request, ticket, now_ms, -1)
 
-    def _records(
-        self, request: OffsetCommitRequest, response: OffsetCommitResponse, now_ms: int, expire_timestamp_ms: int
-    ) -> list[LogRecord]:
-        """Return the records for the valid offsets, and set an error in `response` for the others."""
+    def _accept(self, request: OffsetCommitRequest, ticket: Ticket, now_ms: int, expire_timestamp_ms: int) -> Decision:
+        """Return the records and the response for a valid commit. An offset with too much metadata gets an error."""
         to_write: list[LogRecord] = []
-        for topic_number, topic in enumerate(request.topics):
-            for number, partition in enumerate(topic.partitions):
-                metadata = partition.committed_metadata or ""
+        topics: list[OffsetCommitResponseTopic] = []
+        for topic in request.topics:
+            partitions: list[OffsetCommitResponsePartition] = []
+            for partition in topic.partitions:
+                index, metadata = partition.partition_index, partition.committed_metadata or ""
                 if len(metadata) > self._config.offset_metadata_max_bytes:
-                    response.topics[topic_number].partitions[number].error_code = ErrorCode.OFFSET_METADATA_TOO_LARGE
-                    continue
-                committed = CommittedOffset(
-                    partition.committed_offset,
-                    partition.committed_leader_epoch,
-                    metadata,
-                    now_ms,
-                    expire_timestamp_ms,
-                    topic.topic_id,
-                )
-                to_write.append(offset_commit(request.group_id, topic.name, partition.partition_index, committed))
-        return to_write
+                    error = ErrorCode.OFFSET_METADATA_TOO_LARGE
+                else:
+                    error = _NONE
+                    committed = CommittedOffset(
+                        partition.committed_offset,
+                        partition.committed_leader_epoch,
+                        metadata,
+                        now_ms,
+                        expire_timestamp_ms,
+                        topic.topic_id,
+                    )
+                    to_write.append(offset_commit(request.group_id, topic.name, index, committed))
+                partitions.append(OffsetCommitResponsePartition(partition_index=index, error_code=error))
+            topics.append(OffsetCommitResponseTopic(name=topic.name, topic_id=topic.topic_id, partitions=partitions))
+        return Decision(to_write, [Completion(ticket, OffsetCommitResponse(topics=topics))])
 
     def _validate_size(self, request: OffsetCommitRequest) -> ErrorCode:
         """Check that the offset commit fits in one record batch.
@@ -155,7 +160,7 @@ class Offsets:
         building the records.
         """
         is_too_large = partition_count(request) * MIN_RECORD_BYTES > self._max_record_bytes()
-        return ErrorCode.UNKNOWN_SERVER_ERROR if is_too_large else ErrorCode.NONE
+        return ErrorCode.UNKNOWN_SERVER_ERROR if is_too_large else _NONE
 
     def _validate_transactional_commit(self, request: OffsetCommitRequest, version: int) -> ErrorCode:
         is_old_version = version < FIRST_TXN_VERSION_WITH_STALE_MEMBER_EPOCH
@@ -167,12 +172,12 @@ class Offsets:
         generation = request.generation_id_or_member_epoch
         if group is None:
             if generation < 0:
-                return ErrorCode.NONE
+                return _NONE
             return ErrorCode.ILLEGAL_GENERATION if is_old_version else ErrorCode.GROUP_ID_NOT_FOUND
         if not identifies_member(request) or (generation < 0 and group.state is GroupState.EMPTY):
-            return ErrorCode.NONE
+            return _NONE
         error = group.validate_member(request.member_id, request.group_instance_id)
-        if error is ErrorCode.NONE and generation != group.generation:
+        if error is _NONE and generation != group.generation:
             return ErrorCode.ILLEGAL_GENERATION
         return error
 
@@ -184,23 +189,23 @@ class Offsets:
         generation = request.generation_id_or_member_epoch
         if group is None:
             if generation < 0:
-                return ErrorCode.NONE  # A simple group, which only stores offsets.
+                return _NONE  # A simple group, which only stores offsets.
             if version >= FIRST_VERSION_WITH_GROUP_ID_NOT_FOUND:
                 return ErrorCode.GROUP_ID_NOT_FOUND
             return ErrorCode.ILLEGAL_GENERATION
         if generation < 0 and group.state is GroupState.EMPTY:
-            return ErrorCode.NONE
+            return _NONE
         if generation < 0 and not request.member_id and request.group_instance_id is None:
             return ErrorCode.UNKNOWN_MEMBER_ID
         error = group.validate_member(request.member_id, request.group_instance_id)
-        if error is not ErrorCode.NONE:
+        if error is not _NONE:
             return error
         if generation != group.generation:
             return ErrorCode.ILLEGAL_GENERATION
-        if group.state is GroupState.COMPLETING_REBALANCE:
+        if group.state is _COMPLETING_REBALANCE:
             return ErrorCode.REBALANCE_IN_PROGRESS
         self._rebalances.renew_session(group, group.members[request.member_id])
-        return ErrorCode.NONE
+        return _NONE
 
     # --- OffsetFetch -----------------------------------------------------------------------------------------------
 
@@ -212,10 +217,10 @@ class Offsets:
         are committed, whereas Apache Kafka waits only with `require_stable`.
         """
         modern = self._modern.get(request.group_id)
-        error = ErrorCode.NONE
+        error = _NONE
         if modern is not None:
             error = modern.validate_offset_fetch(request.member_id, request.member_epoch)
-        if error is not ErrorCode.NONE:
+        if error is not _NONE:
             group_result = _GroupResult(group_id=request.group_id, topics=[], error_code=error)
             return Decision(responses=[Completion(ticket, OffsetFetchResponse(groups=[group_result]))])
         group_offsets = self._store.of_group(request.group_id)
@@ -256,7 +261,7 @@ class Offsets:
                         committed_offset=committed.offset,
                         committed_leader_epoch=committed.leader_epoch,
                         metadata=committed.metadata,
-                        error_code=ErrorCode.NONE,
+                        error_code=_NONE,
                     )
                 )
         return results
@@ -269,7 +274,7 @@ class Offsets:
         Partitions of topics that the group still subscribes to fail with GROUP_SUBSCRIBED_TO_TOPIC.
         """
         group = self._modern.get(request.group_id) or self._groups.get(request.group_id)
-        error = ErrorCode.NONE
+        error = _NONE
         if group is None:
             error = ErrorCode.GROUP_ID_NOT_FOUND
         elif not isinstance(group, ClassicGroup):
@@ -277,12 +282,12 @@ class Offsets:
         elif group.state is not GroupState.EMPTY and not group.is_consumer_group:
             error = ErrorCode.NON_EMPTY_GROUP
         response = OffsetDeleteResponse(error_code=error, topics=[])
-        if group is None or error is not ErrorCode.NONE:
+        if group is None or error is not _NONE:
             return Decision(responses=[Completion(ticket, response)])
         to_write: list[LogRecord] = []
         for topic in request.topics:
             in_use = group.is_subscribed_to(topic.name)
-            topic_error = ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC if in_use else ErrorCode.NONE
+            topic_error = ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC if in_use else _NONE
             topic_result = OffsetDeleteResponse.Topic(name=topic.name, partitions=[])
             response.topics.append(topic_result)
             for partition in topic.partitions:
@@ -299,7 +304,7 @@ class Offsets:
         return store.get(group_id, topic, partition) is not None or store.is_unstable(group_id, topic, partition)
 
 
-def _no_offset(partition: int, error: ErrorCode = ErrorCode.NONE) -> _PartitionResult:
+def _no_offset(partition: int, error: ErrorCode = _NONE) -> _PartitionResult:
     return _PartitionResult(partition_index=partition, committed_offset=NO_OFFSET, metadata="", error_code=error)
 
 

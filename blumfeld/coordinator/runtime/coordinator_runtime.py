@@ -27,7 +27,7 @@ from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import TimeSlice
 from blumfeld.coordinator.runtime.deadlines import DeadlineQueue
 from blumfeld.coordinator.runtime.decision import Decision, StateMachine, Timers
-from blumfeld.coordinator.runtime.shard import RequestTicket, Shard, ShardTimers, State
+from blumfeld.coordinator.runtime.shard import ACTIVE, RequestTicket, Shard, ShardTimers, State
 from blumfeld.coordinator.runtime.superseded import needed_batches
 from blumfeld.protocol.batch import RecordBatch, iterate_batches
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
@@ -162,14 +162,14 @@ class CoordinatorRuntime(Generic[M]):
             The response, or a future of the response if it must wait.
         """
         shard = self._shards.get(index)
-        if shard is None or shard.state is not State.ACTIVE:
+        if shard is None or shard.state is not ACTIVE:
             return make_error(self.inactive_error(index))
         return shard.request(decide, make_error, transaction)
 
     def end_transaction(self, index: int, markers: Markers) -> ErrorCode | asyncio.Future[ErrorCode]:
         """Write a transaction marker to partition `index`. The result is NONE once the marker is committed."""
         shard = self._shards.get(index)
-        if shard is None or shard.state is not State.ACTIVE:
+        if shard is None or shard.state is not ACTIVE:
             return self.inactive_error(index)
         return shard.end_transaction(markers)
 
@@ -181,7 +181,7 @@ class CoordinatorRuntime(Generic[M]):
     def machine(self, index: int) -> M | None:
         """Return the state machine of partition `index` for read-only use, or None if the shard is not active."""
         shard = self._shards.get(index)
-        return None if shard is None or shard.state is not State.ACTIVE else shard.machine
+        return None if shard is None or shard.state is not ACTIVE else shard.machine
 
     def try_read(self, index: int, query: Callable[[M], T | None]) -> T | None:
         """Run a read-only query on the state machine of partition `index`.
@@ -197,7 +197,7 @@ class CoordinatorRuntime(Generic[M]):
         Do nothing if the partition is not loaded.
         """
         shard = self._shards.get(index)
-        if shard is not None and shard.state is State.ACTIVE:
+        if shard is not None and shard.state is ACTIVE:
             shard.execute(decide(shard.machine, self._clock.time_ms()))
 
     def execute_all(self, decide: Callable[[M, int], Decision]) -> None:
@@ -209,7 +209,7 @@ class CoordinatorRuntime(Generic[M]):
     def machines(self) -> Iterator[tuple[M, Shard[M]]]:
         """Yield the state machine and shard of each active partition."""
         for shard in self._shards.values():
-            if shard.state is State.ACTIVE:
+            if shard.state is ACTIVE:
                 yield shard.machine, shard
 
     @property

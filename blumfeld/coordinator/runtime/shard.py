@@ -56,6 +56,11 @@ class State(IntEnum):
     FAILED = 2
 
 
+# Globals are several times faster to read than enum members.
+ACTIVE: Final = State.ACTIVE
+_NONE: Final = ErrorCode.NONE
+
+
 class RequestTicket(Ticket, Generic[R]):
     """The handle of a pending request. The handle holds the response or a future for it."""
 
@@ -205,7 +210,7 @@ class Shard(Generic[M]):
     def activate(self) -> None:
         """Start handling requests after the whole log has been replayed."""
         assert self.state is State.LOADING, "a shard is activated only once"
-        self.state = State.ACTIVE
+        self.state = ACTIVE
         self._written = self.log.log_end_offset
         self.log.watch(self.release)
         self.execute(self.machine.on_loaded(self._clock.time_ms()))
@@ -220,7 +225,7 @@ class Shard(Generic[M]):
         """Whether the shard is active and all its writes are committed, so that reads need not wait."""
         if self._committed < self._written:
             self._committed = self.log.high_watermark
-        return self._written <= self._committed and self.state is State.ACTIVE
+        return self._written <= self._committed and self.state is ACTIVE
 
     def request(
         self,
@@ -232,22 +237,22 @@ class Shard(Generic[M]):
 
         The records are written in `transaction`, if one is given.
         """
-        assert self.state is State.ACTIVE
+        assert self.state is ACTIVE
         ticket = RequestTicket(make_error)
         self.execute(decide(self.machine, ticket, self._clock.time_ms()), ticket, transaction)
         return self._reply(ticket)
 
     def end_transaction(self, markers: Markers) -> ErrorCode | asyncio.Future[ErrorCode]:
         """Append a transaction marker, which commits or aborts the producer's records in this partition."""
-        assert self.state is State.ACTIVE
+        assert self.state is ACTIVE
         ticket: RequestTicket[ErrorCode] = RequestTicket(lambda error: error)
         now_ms = self._clock.time_ms()
         batch = markers.batch(now_ms, self.log.leader_epoch)
         appended = self.log.append(batch, now_ms, transaction_version=markers.transaction_version)
-        if appended.error is ErrorCode.NONE:
+        if appended.error is _NONE:
             self._written = appended.base_offset + 1
             self.machine.replay_end_transaction(markers.producer_id, committed=markers.committed)
-            self._wait([Completion(ticket, ErrorCode.NONE)])
+            self._wait([Completion(ticket, _NONE)])
             self.log.notify_waiters()
             self.release()
         else:
@@ -291,7 +296,7 @@ class Shard(Generic[M]):
                 self._deliver(responses)
             return
         error = self._append(records, transaction) if decision.atomic else self._append_in_batches(records, transaction)
-        if error is not ErrorCode.NONE:
+        if error is not _NONE:
             for completion in responses:
                 _ticket_of(completion).reject(error)
             if ticket is not None:
@@ -340,17 +345,21 @@ class Shard(Generic[M]):
         """Append records as one batch and replay them."""
         now_ms = self._clock.time_ms()
         producer_id = -1 if transaction is None else transaction.producer_id
+        encoded: list[Record] = []
+        for record in records:
+            encoded.append(Record(len(encoded), now_ms, record.key_bytes, record.value_bytes))
         batch = build_batch(
-            [Record(n, now_ms, record.key_bytes, record.value_bytes) for n, record in enumerate(records)],
+            encoded,
             codec=self._codec,
             producer_id=producer_id,
             producer_epoch=-1 if transaction is None else transaction.producer_epoch,
             transactional=transaction is not None,
+            max_timestamp=now_ms,
         )
         appended = self.log.append(
             batch, now_ms, verification=None if transaction is None else transaction.verification
         )
-        if appended.error is ErrorCode.NONE:
+        if appended.error is _NONE:
             offset = appended.base_offset
             self._written = offset + len(records)
             for record in records:
@@ -361,9 +370,9 @@ class Shard(Generic[M]):
     def _append_in_batches(self, records: Sequence[LogRecord], transaction: Transaction | None) -> ErrorCode:
         for part in _split_into_batches(records, self.log.max_batch_bytes):
             error = self._append(part, transaction)
-            if error is not ErrorCode.NONE:
+            if error is not _NONE:
                 return error
-        return ErrorCode.NONE
+        return _NONE
 
     def _deliver(self, responses: Iterable[Completion]) -> None:
         """Send responses to their waiting requests.

@@ -8,7 +8,7 @@ The fields are named after Kafka's topic configs, with `_` instead of `.`, excep
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, field, fields
 from typing import Any, Final
 
 from blumfeld.protocol.compression import DEFAULT_DECOMPRESSED_BYTES, MAX_DECOMPRESSED_BYTES, Codec
@@ -51,10 +51,25 @@ class LogConfig:
     validate_records: bool = True
     verify_transactions: bool = False
 
-    @property
-    def compact(self) -> bool:
-        """Whether the log is compacted, which requires every record to have a key."""
-        return "compact" in self.cleanup_policy
+    # These values follow from the others. They are stored because every append reads them.
+    compact: bool = field(init=False, repr=False)
+    """Whether the log is compacted, which requires every record to have a key."""
+    log_append_time: bool = field(init=False, repr=False)
+    """Whether the broker sets the timestamp of each batch to its append time."""
+    produce_decompression_limit: int = field(init=False, repr=False)
+    """The decompressed size up to which a produced batch is accepted. Unless set, it follows max.message.bytes."""
+    roll_ms: int = field(init=False, repr=False)
+    """The maximum age of the active segment. For compacted logs, max.compaction.lag.ms caps it (KIP-354)."""
+
+    def __post_init__(self) -> None:
+        compact, lag_ms = "compact" in self.cleanup_policy, self.max_compaction_lag_ms
+        limit = self.max_decompressed_bytes
+        if limit is None:
+            limit = min(max(self.max_message_bytes, DEFAULT_DECOMPRESSED_BYTES), MAX_DECOMPRESSED_BYTES)
+        object.__setattr__(self, "compact", compact)
+        object.__setattr__(self, "log_append_time", self.message_timestamp_type == "LogAppendTime")
+        object.__setattr__(self, "produce_decompression_limit", limit)
+        object.__setattr__(self, "roll_ms", lag_ms if compact and 0 < lag_ms < self.segment_ms else self.segment_ms)
 
     @property
     def delete(self) -> bool:
@@ -67,29 +82,11 @@ class LogConfig:
         return self.max_decompressed_message_bytes < NO_RECORD_SIZE_LIMIT
 
     @property
-    def produce_decompression_limit(self) -> int:
-        """The decompressed size up to which a produced batch is accepted. Unless set, it follows max.message.bytes."""
-        if self.max_decompressed_bytes is not None:
-            return self.max_decompressed_bytes
-        return min(max(self.max_message_bytes, DEFAULT_DECOMPRESSED_BYTES), MAX_DECOMPRESSED_BYTES)
-
-    @property
     def read_decompression_limit(self) -> int:
         """The decompressed size up to which a stored batch is read. It may have been accepted under a higher limit."""
         if self.max_decompressed_bytes is not None and not self.validate_records:
             return self.max_decompressed_bytes  # Nothing else limits a batch that was stored without a check.
         return max(self.produce_decompression_limit, MAX_DECOMPRESSED_BYTES)
-
-    @property
-    def roll_ms(self) -> int:
-        """The maximum age of the active segment. For compacted logs, max.compaction.lag.ms caps it (KIP-354)."""
-        lag = self.max_compaction_lag_ms
-        return lag if self.compact and 0 < lag < self.segment_ms else self.segment_ms
-
-    @property
-    def log_append_time(self) -> bool:
-        """Whether the broker sets the timestamp of each batch to its append time."""
-        return self.message_timestamp_type == "LogAppendTime"
 
     def compression_level(self, codec: int) -> int | None:
         """Return the configured compression level for a codec, or None if the codec has no levels."""
@@ -113,7 +110,7 @@ class LogConfig:
         return cls(**given)
 
 
-_NAMES: Final = tuple(field.name for field in fields(LogConfig))
+_NAMES: Final = tuple(declared.name for declared in fields(LogConfig) if declared.init)
 DECOMPRESSION_LIMIT: Final = "blumfeld.max.decompressed.bytes"
 BROKER_PROPERTIES: Final = {
     "max_decompressed_bytes": DECOMPRESSION_LIMIT,

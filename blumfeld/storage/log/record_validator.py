@@ -53,6 +53,11 @@ _MAX_BUDGET_SNAPPY_BYTES: Final = 64 << 10
 Snappy blocks are decompressed one by one in a Python loop, and a block can be as small as five bytes.
 """
 
+# Globals are several times faster to read than enum members.
+_NONE: Final = ErrorCode.NONE
+_GZIP: Final = Codec.GZIP
+_SNAPPY: Final = Codec.SNAPPY
+
 
 class Budget:
     """A limit on the record validation that may run on the event loop. It allows about 1 to 2 ms of work.
@@ -95,7 +100,7 @@ class ValidatedRecords:
 
     def __init__(
         self,
-        error: ErrorCode = ErrorCode.NONE,
+        error: ErrorCode = _NONE,
         max_timestamp: int = NO_TIMESTAMP,
         rewritten: bytes | None = None,
         message: str = "",
@@ -140,7 +145,7 @@ def validate_records(
     The result holds the error for an invalid batch, or a rewritten batch if recompression or renumbering was needed.
     Raises WouldBlock if the work would exceed `budget`; the caller must then validate the batch in a thread.
     """
-    count = batch.record_count
+    count, produced_codec = batch.record_count, batch.codec
     if count > MAX_DECODED_RECORDS:
         message = f"the batch has {count} records, but at most {MAX_DECODED_RECORDS} are allowed"
         return ValidatedRecords(ErrorCode.CORRUPT_MESSAGE, message=message)
@@ -158,10 +163,10 @@ def validate_records(
         return ValidatedRecords(ErrorCode.CORRUPT_MESSAGE, message=f"the records cannot be decompressed: {error}")
     except ValueError as error:
         message = f"the records do not match the batch header: {error}"
-        if reframed is not None and batch.codec == Codec.LZ4:
+        if reframed is not None and produced_codec == Codec.LZ4:
             message += ". Kafka's clients read only the first lz4 frame, up to its first empty block"
         return ValidatedRecords(ErrorCode.INVALID_RECORD, message=message)
-    if from_client and batch.codec and len(data) > config.max_decompressed_message_bytes:
+    if from_client and produced_codec and len(data) > config.max_decompressed_message_bytes:
         if budget is not None:
             budget.spend(count * _STEPS_PER_SIZE_CHECK, 0)
         rejection = _reject_large_record(data, count, config.max_decompressed_message_bytes)
@@ -176,14 +181,14 @@ def validate_records(
             return rejection
     max_timestamp = max(base + highest, NO_TIMESTAMP) if base + highest <= FOREVER else NO_TIMESTAMP
     codec = target_codec(config, batch)
-    if not batch.codec and len(data) > MAX_DECOMPRESSED_BYTES:
+    if not produced_codec and len(data) > MAX_DECOMPRESSED_BYTES:
         codec = Codec.NONE  # Compaction and the built-in client could not decompress it again.
     must_renumber = from_client and not is_sequential
-    if codec == batch.codec and not must_renumber:
+    if codec == produced_codec and not must_renumber:
         if reframed is not None:
             return _with_payload(batch, reframed, codec, config, max_timestamp)
-        return ValidatedRecords(ErrorCode.NONE, max_timestamp)
-    if codec == batch.codec != Codec.NONE:  # Kafka accepts wrong offset deltas in all other cases.
+        return ValidatedRecords(_NONE, max_timestamp)
+    if codec == produced_codec != Codec.NONE:  # Kafka accepts wrong offset deltas in all other cases.
         return ValidatedRecords(ErrorCode.INVALID_RECORD, message="the records' offset deltas do not count up from 0")
     if budget is not None:
         budget.spend(0, len(data) * _COMPRESSION_COST)
@@ -206,9 +211,9 @@ def _payload(batch: RecordBatch, config: LogConfig) -> tuple[bytes, bytes | None
 
 def _payload_within(batch: RecordBatch, config: LogConfig, budget: Budget) -> bytes:
     codec, size = batch.codec, batch.length - HEADER_SIZE
-    if batch.record_count > budget.steps_left or (codec == Codec.SNAPPY and size > _MAX_BUDGET_SNAPPY_BYTES):
+    if batch.record_count > budget.steps_left or (codec == _SNAPPY and size > _MAX_BUDGET_SNAPPY_BYTES):
         raise WouldBlock
-    cost = _GZIP_COST if codec == Codec.GZIP else 1
+    cost = _GZIP_COST if codec == _GZIP else 1
     budget.spend(_STEPS_PER_BATCH + batch.record_count % kernel.STEPS_PER_PAUSE, size * cost)
     if not codec:
         return bytes(batch.payload)
@@ -273,4 +278,4 @@ def _with_payload(
             f"max.message.bytes={config.max_message_bytes}"
         )
         return ValidatedRecords(ErrorCode.MESSAGE_TOO_LARGE, message=message)
-    return ValidatedRecords(ErrorCode.NONE, max_timestamp, replace_payload(batch, codec, payload))
+    return ValidatedRecords(_NONE, max_timestamp, replace_payload(batch, codec, payload))

@@ -27,8 +27,8 @@ from blumfeld.protocol.batch import (
     BASE_SEQUENCE,
     HEADER_SIZE,
     LAST_OFFSET_DELTA,
-    LEADER_EPOCH_AT,
     MAX_TIMESTAMP,
+    PREFIX_SIZE,
     PRODUCER_EPOCH,
     PRODUCER_ID,
     TRANSACTIONAL_FLAG,
@@ -61,8 +61,8 @@ if TYPE_CHECKING:
     from blumfeld.storage.log.record_validator import ValidatedRecords
     from blumfeld.storage.segment.log_segment import Segment
 
-_pack_offset: Final = Struct(">q").pack_into
-_pack_epoch: Final = Struct(">i").pack_into
+_pack_start: Final = Struct(">qii").pack_into
+"""A function that writes the first fields of a batch: the base offset, the length and the leader epoch."""
 _NONE: Final = ErrorCode.NONE
 FUTURE: Final = "-future"
 """The directory name suffix of a future log, which will replace a log in another log directory."""
@@ -394,12 +394,10 @@ class Log:
                 before = 0
             if view.readonly:
                 patched = bytearray(view[:HEADER_SIZE])
-                _pack_offset(patched, 0, base)
-                _pack_epoch(patched, LEADER_EPOCH_AT, leader_epoch)
+                _pack_start(patched, 0, base, size - PREFIX_SIZE, leader_epoch)
                 segment.append([patched, view[HEADER_SIZE:]], size, last, max_timestamp)
             else:
-                _pack_offset(view, 0, base)
-                _pack_epoch(view, LEADER_EPOCH_AT, leader_epoch)
+                _pack_start(view, 0, base, size - PREFIX_SIZE, leader_epoch)
                 segment.append(view, size, last, max_timestamp)
         except OSError as error:
             return append.roll_back(self, segment, before, error)

@@ -125,7 +125,7 @@ class Producer:
         batches = self.batches
         return (
             epoch == self.epoch
-            and bool(batches)
+            and len(batches) > 0
             and batches[-1].last_sequence + 1 == sequence
             and sequence > 0
             and (self.txn_first_offset >= 0) is transactional
