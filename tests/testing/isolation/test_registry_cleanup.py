@@ -53,8 +53,11 @@ def test_the_cleanup_is_no_call_of_a_patched_method(suite, monkeypatch):
     assert (schemas(suite), produce.called) == (["a"], False)
 
 
-def test_the_schemas_from_before_a_registry_that_the_test_starts_stay(suite):
+def test_the_committed_schemas_from_before_a_registry_that_the_test_starts_stay(suite):
     register(suite, "a")
+    transaction = suite.raw.transaction()
+    transaction.produce(SCHEMAS_TOPIC, "aborted", key="aborted")
+    transaction.abort()
     with suite.test(TOPICS):
         suite.state.registry = Mock()
         register(suite, "b")

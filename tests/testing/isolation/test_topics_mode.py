@@ -126,6 +126,10 @@ def test_the_next_test_waits_for_the_eviction_in_every_mode(suite, mode):
     with suite.test(mode):
         assert suite.now_ms() - started_ms >= 1000 * NOTIFICATION_WAIT_S
         assert (is_member(), is_other_member()) == (False, mode != RESET)
+        suite.raw.topic("stock")
+    with suite.test(TOPICS):
+        pass
+    assert ("stock" in suite.raw.topics()) == (mode == RECORDS), "the recreated topic belongs to the test in between"
 
 
 @pytest.mark.parametrize("has_records", [False, True])

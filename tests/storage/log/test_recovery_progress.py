@@ -1,0 +1,12 @@
+"""A log directory counts the bytes that its crash recovery has read."""
+
+from __future__ import annotations
+
+from tests.storage.builders import LogHarness
+
+
+def test_recovery_counts_each_byte_of_the_recovered_segments_once(bench: LogHarness) -> None:
+    bench.configure(segment_bytes=3000).fill(8)
+    size = bench.log.size
+    assert bench.log.log_dir.recovered_bytes == 0
+    assert bench.reopen().log_dir.recovered_bytes == size
