@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any
 from blumfeld import __version__
 from blumfeld.config import rules, unsupported
 from blumfeld.config.kafka_config import PLAN, Layer
+from blumfeld.config.variables import MOUNTED_CONFIG
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.platform import system
 from blumfeld.launch.healthcheck import READY_MESSAGE
@@ -209,7 +210,8 @@ def _banner_head(node: Node, config: Config, ready: Ready, elapsed_s: float) -> 
     if not node.is_broker:
         return [title, f"  controller  {ready.controllers[0].address}      data  {location}"]
     topics = "auto-created" if config.bool("auto.create.topics.enable") else "not auto-created"
-    lines = [title, f"  bootstrap  {ready.bootstrap_servers}      data  {location}      topics  {topics}"]
+    scope = " (inside the container)" if os.environ.get(MOUNTED_CONFIG) else ""  # only the image sets this variable
+    lines = [title, f"  bootstrap  {ready.bootstrap_servers}{scope}      data  {location}      topics  {topics}"]
     if config.is_given("advertised.listeners"):
         lines.append(f"  advertised listeners  {', '.join(node.advertised)}")
     return lines

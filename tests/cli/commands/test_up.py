@@ -27,6 +27,7 @@ def test_only_the_first_start_reports_a_new_cluster_and_opens_the_control_port(t
             ready = process.wait_ready(60)
         finally:
             process.stop()
+        assert "container" not in (tmp_path / name).read_text().replace(str(tmp_path), "")
         return (tmp_path / name).read_text().count(f"new cluster  {tmp_path / 'data'}"), len(ready.control)
 
     assert start("first", "--control-port", "--brokers", brokers) == (1, int(brokers))
