@@ -8,7 +8,7 @@ WORKDIR /src
 # "unset" means the same as an empty value, which docker-compose.yml cannot use as a default.
 ARG BLUMFELD_REQUEST_PATH=unset
 ARG BLUMFELD_KERNEL=unset
-# The form to build if neither is set. auto compiles the request path if there is a compiler.
+# The form to build if neither is set. auto compiles the request path, or falls back to the plain form with a warning.
 ARG DEFAULT_FORM=auto
 RUN form=${BLUMFELD_KERNEL:-unset}; \
     case "$form" in \
@@ -32,13 +32,22 @@ RUN [ "$(cat form)" = interpreted ] \
     || echo "Cannot install a C compiler: Blumfeld will process records in pure Python."
 COPY pyproject.toml hatch_build.py README.md LICENSE ./
 COPY blumfeld ./blumfeld
-RUN form=$(cat form) \
-    && export BLUMFELD_KERNEL="$form" BLUMFELD_REQUEST_PATH= \
-    && if [ "$form" = compiled ] \
-        || { [ "$form" = auto ] && command -v gcc && ls /usr/local/include/python3*/Python.h; }; then \
-        BLUMFELD_REQUEST_PATH=compiled; \
-    fi \
-    && pip install --no-cache-dir --prefix=/install '.[oauth,patterns,schemas,tls]'
+RUN pip_install() { \
+        BLUMFELD_KERNEL=$1 BLUMFELD_REQUEST_PATH=$2 \
+            pip install --no-cache-dir --prefix=/install '.[oauth,patterns,schemas,tls]'; \
+    }; \
+    form=$(cat form); \
+    if [ "$form" = compiled ]; then \
+        pip_install compiled compiled; \
+    elif [ "$form" = auto ] && command -v gcc && ls /usr/local/include/python3*/Python.h; then \
+        pip_install auto compiled || { \
+            echo "WARNING: Cannot build the compiled form, for the reason above. Building the slower plain form instead." \
+                "Set BLUMFELD_REQUEST_PATH=compiled to make this an error, or BLUMFELD_KERNEL=plain to skip the attempt." >&2; \
+            pip_install plain ''; \
+        }; \
+    else \
+        pip_install "$form" ''; \
+    fi
 
 FROM python:3.13-slim
 # Health checks written for other schema registry images call curl.
@@ -50,13 +59,16 @@ COPY --from=build /install /usr/local
 # blumfeld.cli.container installs the entry point and the replacements for Kafka's command-line tools.
 # The data directories of other Kafka images are created so that named volumes mounted there are writable.
 # Testcontainers edits the scripts in /etc/confluent/docker and writes to the working directory.
+# Group 0 may write to the same directories, because OpenShift runs a container under an arbitrary UID in that group.
 # Health checks and init jobs for other images expect sh to be bash. Under dash, `false &>/dev/null` succeeds.
 RUN python -m compileall -q -x '/(idlelib|lib2to3|pip|pydoc_data|tests?|tkinter|turtledemo)/' /usr/local/lib \
     && python -m blumfeld.cli.container \
     && ln -sf bash /bin/sh \
     && useradd --system --uid 1000 --create-home blumfeld \
-    && install -d -o blumfeld -g blumfeld /var/lib/blumfeld /var/lib/kafka/data /bitnami /bitnami/kafka /bitnami/kafka/data /kafka \
-    && chown -R blumfeld:blumfeld /etc/confluent/docker
+    && mkdir -p /var/lib/blumfeld /var/lib/kafka/data /bitnami/kafka/data /kafka \
+    && writable="/var/lib/blumfeld /var/lib/kafka/data /bitnami /kafka /home/blumfeld /etc/confluent/docker" \
+    && chown -R blumfeld:0 $writable \
+    && chmod -R g+rwX $writable
 USER blumfeld
 WORKDIR /home/blumfeld
 # Properties files, KAFKA_* variables and command-line options override these defaults.

@@ -28,10 +28,9 @@ services:
     build:
       context: .
       args:
-        # `BLUMFELD_REQUEST_PATH=compiled docker compose up --build` builds faster brokers, which takes minutes longer.
+        # `BLUMFELD_KERNEL=plain docker compose up --build` takes minutes less to build, but the brokers are slower.
         BLUMFELD_REQUEST_PATH: ${BLUMFELD_REQUEST_PATH:-unset}
         BLUMFELD_KERNEL: ${BLUMFELD_KERNEL:-unset}
-        DEFAULT_FORM: plain
     pull_policy: build
     hostname: broker-1
     ports: ["${BLUMFELD_PORT_PREFIX:-0}19092:9094"]

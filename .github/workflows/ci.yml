@@ -103,10 +103,10 @@ jobs:
           docker build --build-arg BLUMFELD_REQUEST_PATH=compiled --tag blumfeld
           --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
       - run: docker run --rm --env BLUMFELD_REQUEST_PATH=compiled --entrypoint blumfeld blumfeld --version
-      - name: Produce and consume a record in the container
+      - name: Produce and consume a record in the container, under an arbitrary UID
         shell: bash
         run: |
-          docker run --detach --name broker --env KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092 blumfeld
+          docker run --detach --name broker --user 12345:0 --env KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092 blumfeld
           timeout 60 sh -c 'until docker exec broker blumfeld health; do sleep 1; done'
           echo hello | docker exec --interactive broker blumfeld produce greetings
           test "$(docker exec broker blumfeld consume greetings --from-start)" = hello
@@ -132,6 +132,8 @@ jobs:
           python-version: "3.13"
       - run: python -m pip install --constraint constraints.txt confluent-kafka kafka-python
       - run: docker compose up --wait
+      - name: Check that the build did not fall back to the plain form
+        run: docker compose exec -T --env BLUMFELD_REQUEST_PATH=compiled broker-1 blumfeld --version
       - name: Stop a broker, and read every record with both Python clients
         run: python tests/smoke/broker_failure.py localhost:19092,localhost:29092,localhost:39092 'docker compose stop broker-1'
       - run: docker compose logs

@@ -14,11 +14,10 @@ from tests.launch.container.dockerfile import ROOT, compose_services, dockerfile
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="runs the Dockerfile's shell commands")
 
-DEFAULTS = {"docker build": "auto", "compose": "plain"}
 OUTCOMES = {
     # BLUMFELD_KERNEL: (alone, with BLUMFELD_REQUEST_PATH=compiled)
-    None: ("default", "compiled"),
-    "": ("default", "compiled"),
+    None: ("auto", "compiled"),
+    "": ("auto", "compiled"),
     "auto": ("auto", "compiled"),
     "compiled": ("compiled", "compiled"),
     "plain": ("plain", "conflict"),
@@ -29,17 +28,28 @@ FAKES = """
 apt_get() { echo apt-get; }
 command() { $HAS_COMPILER; }
 ls() { :; }
-pip() { /bin/sh -c 'echo "pip kernel=$BLUMFELD_KERNEL request_path=$BLUMFELD_REQUEST_PATH"'; }
+pip() {
+    /bin/sh -c 'echo "pip kernel=$BLUMFELD_KERNEL request_path=$BLUMFELD_REQUEST_PATH"'
+    case $FAILING in
+        everything) false ;;
+        request_path) [ -z "$BLUMFELD_REQUEST_PATH" ] ;;
+    esac
+}
 """
 
 
-def build(arguments: Mapping[str, str], has_compiler: bool, directory: Path) -> subprocess.CompletedProcess[str]:
-    """Run each RUN instruction of the first stage in its own subshell, until one fails."""
+def build(
+    arguments: Mapping[str, str], has_compiler: bool, directory: Path, failing: str = "nothing"
+) -> subprocess.CompletedProcess[str]:
+    """Run each RUN instruction of the first stage in its own subshell, until one fails.
+
+    `failing` names what pip cannot build: `nothing`, `request_path` or `everything`.
+    """
     stage = list(takewhile(lambda instruction: instruction[0] != "FROM", dockerfile()[1:]))
     declared = dict(text.split("=") for name, text in stage if name == "ARG")
     assert set(arguments) <= set(declared), "an engine ignores undeclared arguments"
     script = " && ".join(f"({text.replace('apt-get', 'apt_get')})" for name, text in stage if name == "RUN")
-    environment = {**declared, **arguments, "HAS_COMPILER": str(has_compiler).lower()}
+    environment = {**declared, **arguments, "HAS_COMPILER": str(has_compiler).lower(), "FAILING": failing}
     command = ["/bin/sh", "-c", FAKES + script]
     return subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True)
 
@@ -51,7 +61,7 @@ def test_build_arguments_select_the_form(kernel: str | None, request_path: str |
     given = {name: value for name, value in variables.items() if value is not None}
     from_compose = compose_services(ROOT / "docker-compose.yml", given)["broker-1"]["build"]["args"]
     outcome = OUTCOMES[kernel][request_path == "compiled"]
-    for tool, has_compiler in product(DEFAULTS, [True, False]):
+    for tool, has_compiler in product(["docker build", "compose"], [True, False]):
         done = build(from_compose if tool == "compose" else given, has_compiler, tmp_path)
         case = f"{tool}, {has_compiler=}: {done.stderr}"
         assert ("treated as 'auto'" in done.stderr) == (kernel == "misspelt"), case
@@ -59,8 +69,29 @@ def test_build_arguments_select_the_form(kernel: str | None, request_path: str |
             assert (done.returncode, done.stdout) == (1, ""), case
             assert ("conflicts with" if outcome == "conflict" else "Set it to 'compiled'") in done.stderr, case
             continue
-        form = DEFAULTS[tool] if outcome == "default" else outcome
-        is_compiled = form == "compiled" or (form == "auto" and has_compiler)
-        expected = f"pip kernel={form} request_path={'compiled' if is_compiled else ''}"
+        is_compiled = outcome == "compiled" or (outcome == "auto" and has_compiler)
+        expected = f"pip kernel={outcome} request_path={'compiled' if is_compiled else ''}"
         assert (done.returncode, done.stdout.splitlines()[-1]) == (0, expected), case
-        assert ("apt-get" in done.stdout) == (form != "interpreted"), case
+        assert ("apt-get" in done.stdout) == (outcome != "interpreted"), case
+        assert "WARNING" not in done.stderr, case
+
+
+@pytest.mark.parametrize("failing", ["request_path", "everything"])
+@pytest.mark.parametrize("arguments", [{}, {"BLUMFELD_KERNEL": "auto"}], ids=str)
+def test_failed_compilation_falls_back_to_plain(arguments: dict[str, str], failing: str, tmp_path: Path) -> None:
+    done = build(arguments, True, tmp_path, failing)
+    assert done.stdout.splitlines()[-2:] == ["pip kernel=auto request_path=compiled", "pip kernel=plain request_path="]
+    assert "WARNING: Cannot build the compiled form" in done.stderr
+    assert done.returncode == (1 if failing == "everything" else 0)
+
+
+@pytest.mark.parametrize("name", ["BLUMFELD_REQUEST_PATH", "BLUMFELD_KERNEL", "DEFAULT_FORM"])
+def test_failed_compilation_is_an_error_if_the_compiled_form_was_requested(name: str, tmp_path: Path) -> None:
+    done = build({name: "compiled"}, True, tmp_path, "request_path")
+    assert (done.returncode, done.stdout.count("pip "), done.stderr) == (1, 1, "")
+
+
+@pytest.mark.parametrize(("kernel", "form"), [("unset", "plain"), ("interpreted", "interpreted")])
+def test_default_form_applies_unless_a_variable_is_set(kernel: str, form: str, tmp_path: Path) -> None:
+    done = build({"DEFAULT_FORM": "plain", "BLUMFELD_KERNEL": kernel}, True, tmp_path)
+    assert (done.returncode, done.stdout.splitlines()[-1]) == (0, f"pip kernel={form} request_path=")

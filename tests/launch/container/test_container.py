@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 import pytest
 import yaml
 
-from blumfeld.cli.container import ENTRY_POINT, install
+from blumfeld.cli.container import CONFLUENT_DIRECTORY, ENTRY_POINT, install
 from blumfeld.config.kafka_config import load
 from blumfeld.config.listeners import parse_listeners, parse_voters
 from blumfeld.config.options import BROKER_OPTIONS
@@ -61,10 +61,25 @@ def test_image_is_slim_runs_as_non_root_and_starts_the_broker() -> None:
     assert instructions["ENTRYPOINT"] == f'["{Path(ENTRY_POINT).name}"]'
     assert '"blumfeld", "health"' in instructions["HEALTHCHECK"]
     assert "--start-period=5m" in instructions["HEALTHCHECK"], "a node that recovers large logs is not unhealthy"
-    (made,) = [arguments for name, arguments in dockerfile() if "install -d -o blumfeld" in arguments]
-    assert {instructions["VOLUME"], "/var/lib/kafka/data"} <= set(made.split())
     for source in [a.split()[:-1] for i, a in dockerfile() if i == "COPY" and not a.startswith("--from")]:
         assert all((ROOT / path).exists() for path in source)
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="runs the Dockerfile's shell commands")
+def test_the_user_and_group_0_can_write_to_the_data_home_and_script_directories() -> None:
+    instructions = dict(dockerfile())
+    programs = ("python", "ln", "useradd", "mkdir", "chown", "chmod")
+    fakes = "".join(f'{program}() {{ echo {program} "$@"; }}\n' for program in programs)
+    commands = subprocess.check_output(["/bin/sh", "-c", fakes + instructions["RUN"]], text=True).splitlines()
+
+    def paths_given_to(prefix: str) -> list[str]:
+        return [path for line in commands if line.startswith(prefix) for path in line.removeprefix(prefix).split()]
+
+    data = [instructions["VOLUME"], *image_environment()["BLUMFELD_MOUNTED_DATA"].split(":")]
+    assert set(data) <= set(paths_given_to("mkdir -p "))
+    for directory in (*data, instructions["WORKDIR"], f"/{CONFLUENT_DIRECTORY}"):
+        for command in ("chown -R blumfeld:0 ", "chmod -R g+rwX "):
+            assert any(map(Path(directory).is_relative_to, paths_given_to(command))), command + directory
 
 
 def test_the_final_stage_installs_curl_for_registry_health_checks() -> None:
@@ -160,7 +175,10 @@ def in_sync(kafka: Kafka, topic: str, partition: int) -> bool:
 
 
 @pytest.mark.slow
-def test_compose_environments_form_a_three_broker_cluster(local: Local) -> None:
+def test_compose_environments_form_a_three_broker_cluster(local: Local, tmp_path: Path) -> None:
+    address = local.all_at("9092")[0]
+    assert f"  bootstrap  {address} (inside the container)  " in (tmp_path / "broker-1.log").read_text()
+    assert json.loads((tmp_path / "broker-1.ready").read_text())["bootstrap_servers"] == address
     with Kafka(",".join(local.all_at("9094")), timeout_s=TIMEOUT_S) as kafka:
         topic = kafka.topic(partitions=3)
         for partition in range(3):
