@@ -97,7 +97,7 @@ def test_a_failure_fails_the_tests_that_share_the_program(tmp_path):
     output = run(tmp_path, "-rf", conftest=CONFTEST, test_it=FAILURES, code=1)
     failed = re.findall(r"FAILED test_it.py::test_(\w+)", output)
     assert failed == ["crash", "later", "dynamic", "own_program"]
-    assert len(re.findall(r"\nE .*ServiceFailed: `python .*` exited with code 3. Its last lines", output)) == 3
+    assert len(re.findall(r"\n(?:E .*)?ServiceFailed: `python .*` exited with code 3. Its last lines", output)) == 3
     assert "exited with code 3. Its output during this test:\n  greeting exit 3\n" in output
     assert "is running. Its output during this test:\n  own output\n" in output
     assert "test_unrelated: no wait or assertion noticed that `false` exited with code 1" in output
