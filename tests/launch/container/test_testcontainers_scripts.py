@@ -225,6 +225,7 @@ def test_kafka_server_start_uses_the_variables_instead_of_a_generated_file(tmp_p
 def test_the_user_of_the_image_owns_the_directories_that_modules_write_to() -> None:
     instructions = dict(dockerfile())
     user = instructions["USER"]
-    assert f"chown -R {user}:{user} {C}" in instructions["RUN"]
+    assert C in instructions["RUN"].partition('writable="')[2].partition('"')[0].split()
+    assert f"chown -R {user}:0 $writable" in instructions["RUN"]
     assert "--create-home" in instructions["RUN"]
     assert instructions["WORKDIR"] == f"/home/{user}"
