@@ -15,7 +15,7 @@ from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.context import Broker, NodeContext, current_config
 from blumfeld.broker.dispatch import Dispatcher
 from blumfeld.broker.fetch.fetch_session_cache import FetchSessionCache
-from blumfeld.broker.metadata.published_image import publish
+from blumfeld.broker.metadata.published_image import publish, wait_for_metadata
 from blumfeld.broker.metadata.recently_fenced import RecentlyFenced
 from blumfeld.broker.middleware.chain import Layer, Middleware
 from blumfeld.broker.network.connection_limits import ConnectionLimits
@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from blumfeld.security.client_security import ClientSecurityProvider
     from blumfeld.storage.log_manager import LogManager
 
+LISTED_TIMEOUT_MS = 5_000
 LOADED_POLL_S = 0.002
 SHUTDOWN_POLL_S = 0.05
 CONTROLLED_SHUTDOWN_S = 5.0
@@ -356,11 +357,17 @@ class BrokerServer:
         await self.data_plane.wait_for_lost_replica_reports()
         self._lifecycle.ready()
         await self._lifecycle.unfenced()
+        # The heartbeat response can arrive before the metadata record that unfences this broker.
+        await wait_for_metadata(self.broker, self._is_listed, LISTED_TIMEOUT_MS)
         own = next(end for end in self._registered_endpoints() if end.name == self._inter_broker)
         await check_broker_reachable(self.broker.image.cluster, self.broker.node_id, own, self.broker.env.network.names)
         # Serve only now: librdkafka drops a broker that is missing from a metadata response and may not rediscover it.
         self._open.serve()
         undo.append(self._controlled_shutdown)
+
+    def _is_listed(self, image: MetadataImage) -> bool:
+        own = image.cluster.brokers.get(self.broker.node_id)
+        return own is not None and not own.fenced
 
     async def _open_listener(self, endpoint: Endpoint, config: Config) -> Listener:
         """Bind a listener that queues its requests until serving starts. Raises StartError and ConfigError."""
