@@ -121,7 +121,7 @@ async def test_a_flush_that_ends_together_with_the_timeout_completes_the_request
             assert world[1].purgatory is not None
             world[1].purgatory.expire()
             if not remaining:
-                log.flush()  # as a background flush does, which wakes nobody
+                log.flush()  # as a background flush does, which wakes no waiting request
         await settle()
         assert (response.result(), errors) == ("response", [])
         await happen(world, "flush")
