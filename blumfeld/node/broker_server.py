@@ -357,13 +357,19 @@ class BrokerServer:
         await self.data_plane.wait_for_lost_replica_reports()
         self._lifecycle.ready()
         await self._lifecycle.unfenced()
+        undo.append(self._controlled_shutdown)  # from now on, this broker may lead partitions
         # The heartbeat response can arrive before the metadata record that unfences this broker.
-        await wait_for_metadata(self.broker, self._is_listed, LISTED_TIMEOUT_MS)
+        if not await wait_for_metadata(self.broker, self._is_listed, LISTED_TIMEOUT_MS):
+            logging.getLogger("blumfeld").warning(
+                "Broker %d has not received the metadata record that unfences it within %d ms. Its Metadata responses "
+                "omit it until then. Check the connection to the active controller.",
+                self.broker.node_id,
+                LISTED_TIMEOUT_MS,
+            )
         own = next(end for end in self._registered_endpoints() if end.name == self._inter_broker)
         await check_broker_reachable(self.broker.image.cluster, self.broker.node_id, own, self.broker.env.network.names)
         # Serve only now: librdkafka drops a broker that is missing from a metadata response and may not rediscover it.
         self._open.serve()
-        undo.append(self._controlled_shutdown)
 
     def _is_listed(self, image: MetadataImage) -> bool:
         own = image.cluster.brokers.get(self.broker.node_id)
