@@ -12,6 +12,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
+from blumfeld.config.variables import MOUNTED_CONFIG
+
 if TYPE_CHECKING:
     from blumfeld.launch.processes.console import ConsoleProcess
     from blumfeld.launch.processes.registry import RegistryProcess
@@ -66,6 +68,12 @@ class Services(NamedTuple):
             self.console.start(ready, ready_files)
             ready = replace(ready, inspection={})  # only the console may know the secrets
         return ready
+
+
+def describe_bootstrap(ready: Ready) -> str:
+    """Return the banner's entry for the bootstrap servers."""
+    scope = " (inside the container)" if os.environ.get(MOUNTED_CONFIG) else ""  # only the image sets this variable
+    return f"bootstrap  {ready.bootstrap_servers}{scope}"
 
 
 def print_banner(head: Sequence[str], ready: Ready, saved: SavedSettings | None, notes: Sequence[str] = ()) -> None:

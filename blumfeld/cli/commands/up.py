@@ -449,7 +449,7 @@ def _run_cluster(
     from blumfeld.launch.node_process import interpreter
     from blumfeld.launch.processes.broker import StartFailed
     from blumfeld.launch.processes.supervisor import Supervisor
-    from blumfeld.launch.services import IN_MEMORY, print_banner
+    from blumfeld.launch.services import IN_MEMORY, describe_bootstrap, print_banner
     from blumfeld.node.plan import PLAN_FILE
 
     interpreter.resume()
@@ -494,7 +494,7 @@ def _run_cluster(
                 control_port = ClusterPort(supervisor.brokers, ready.control.values())
                 ready = replace(ready, cluster_control=control_port.url)
             ready = asyncio.run(services.start(ready, supervisor.is_stopping, supervisor.ready_files))
-            head = [f"blumfeld  {len(ready.brokers)} brokers ready", f"  bootstrap  {ready.bootstrap_servers}"]
+            head = [f"blumfeld  {len(ready.brokers)} brokers ready", f"  {describe_bootstrap(ready)}"]
             print_banner([*head, f"  data  {data or IN_MEMORY}"], ready, resolved.saved, services.notes)
             if ready_file is not None:
                 ready.write(ready_file)

@@ -21,7 +21,6 @@ from typing import TYPE_CHECKING, Any
 from blumfeld import __version__
 from blumfeld.config import rules, unsupported
 from blumfeld.config.kafka_config import PLAN, Layer
-from blumfeld.config.variables import MOUNTED_CONFIG
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.platform import system
 from blumfeld.launch.healthcheck import READY_MESSAGE
@@ -30,7 +29,7 @@ from blumfeld.launch.node_process.log_limit import LogRateLimiter
 from blumfeld.launch.node_process.memory_limit import LimitRefitter, bound_memory, find_room
 from blumfeld.launch.node_process.open_files import bound_open_files, raise_open_files
 from blumfeld.launch.node_process.slow_start import report_progress
-from blumfeld.launch.services import IN_MEMORY, Services, print_banner
+from blumfeld.launch.services import IN_MEMORY, Services, describe_bootstrap, print_banner
 from blumfeld.launch.shutdown_signals import install_shutdown_handlers
 from blumfeld.node.errors import StartError, explain_os_error, explain_start_error, start_failures
 from blumfeld.node.ready_file import BANNER_MARKER, DATA_READY_FILE, Ready, ReadyBroker
@@ -210,8 +209,7 @@ def _banner_head(node: Node, config: Config, ready: Ready, elapsed_s: float) -> 
     if not node.is_broker:
         return [title, f"  controller  {ready.controllers[0].address}      data  {location}"]
     topics = "auto-created" if config.bool("auto.create.topics.enable") else "not auto-created"
-    scope = " (inside the container)" if os.environ.get(MOUNTED_CONFIG) else ""  # only the image sets this variable
-    lines = [title, f"  bootstrap  {ready.bootstrap_servers}{scope}      data  {location}      topics  {topics}"]
+    lines = [title, f"  {describe_bootstrap(ready)}      data  {location}      topics  {topics}"]
     if config.is_given("advertised.listeners"):
         lines.append(f"  advertised listeners  {', '.join(node.advertised)}")
     return lines
