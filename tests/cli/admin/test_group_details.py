@@ -45,7 +45,7 @@ def test_members_of_a_group_that_has_never_committed(shell: Shell, kafka: Kafka,
         assert shell("groups", group, "--members").endswith(f"\t-\ta\\tb\t127.0.0.1\t{topic}:0,1\n")
         with in_terminal("groups", group, bootstrap=shell.servers) as terminal:
             assert terminal.wait() == 0
-            assert [topic, "1", "-", "3", "-", "3"] in [line.split() for line in terminal.text.splitlines()]
+            assert [topic, "1", "-", "3", "-", "3"] in [line.split()[:6] for line in terminal.text.splitlines()]
             assert "127.0.0.1" in terminal.text
     finally:
         consumer.close()
