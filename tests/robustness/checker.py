@@ -3,7 +3,8 @@
 Invariants:
 - Replicas are byte-for-byte identical, and offsets have no gaps.
 - Replicas of the metadata log, `__consumer_offsets` and `__transaction_state` are identical up to their last common
-  batch. Their ends may differ, because the run does not wait for them to catch up.
+  batch. Their ends may differ, because the run does not wait for them to catch up. Each replica has its own cleaner,
+  so where one has compacted the log, only the records that both have kept must be equal.
 - Every record acknowledged to an idempotent acks=all producer is stored once, in order, at its acknowledged offset.
 - Every record acknowledged with acks=1 is stored, unless it was acknowledged during or close to a fault.
 - Every stored record was sent by a producer.
@@ -18,8 +19,9 @@ from itertools import combinations
 from pathlib import Path
 from typing import NamedTuple
 
-from blumfeld.protocol.batch import iterate_batches
+from blumfeld.protocol.batch import RecordBatch, iterate_batches
 from blumfeld.protocol.records import read_records
+from blumfeld.storage.directories.checkpoint import CLEANER_OFFSETS, decode_offsets
 from tests.robustness.exactly_once import TransactionalRecord, check_transactions, read_outcomes
 from tests.robustness.history import Fault, GroupHistory, History, ProducerHistory, RecordPosition
 from tests.robustness.workload import parse
@@ -34,6 +36,9 @@ busy machine may depose a leader.
 """
 INTERNAL = ("__cluster_metadata-0", "__consumer_offsets-*", "__transaction_state-*")
 MAX_EXAMPLES = 5
+
+Batches = dict[tuple[int, int], RecordBatch]
+"""The batches of a replica, by base offset and leader epoch."""
 
 
 class CheckResult(NamedTuple):
@@ -66,7 +71,7 @@ def check(history: History, directories: list[Path], partitions: dict[str, int])
             violations += complaints
     for pattern in INTERNAL:
         for name in sorted({path.name for directory in directories for path in directory.glob(pattern)}):
-            violations += _check_divergence(name, [_log(directory, name) for directory in directories])
+            violations += _check_divergence(name, directories)
     lost = tail = 0
     for producing in history.producers:
         if producing.exact:
@@ -98,19 +103,46 @@ def _differences(name: str, logs: list[bytes]) -> list[str]:
     return [f"{name}: replicas differ from byte {at} on; they end at {ends} ({[len(log) for log in logs]} bytes)"]
 
 
-def _check_divergence(name: str, logs: list[bytes]) -> list[str]:
+def _cleaned_to(directory: Path, name: str) -> int:
+    """Return the offset below which the cleaner may have rewritten a replica."""
+    checkpoint = directory / CLEANER_OFFSETS
+    topic, _, partition = name.rpartition("-")
+    return decode_offsets(checkpoint.read_bytes()).get((topic, int(partition)), 0) if checkpoint.exists() else 0
+
+
+def _changed_records(first: Batches, second: Batches, end: int) -> list[tuple[int, int]]:
+    """Return the offset and leader epoch of each record below `end` that two replicas have, but not alike."""
+    ours, theirs = (
+        {
+            record.offset: (epoch, record)
+            for (base_offset, epoch), batch in batches.items()
+            if base_offset < end
+            for record in read_records(batch)
+        }
+        for batches in (first, second)
+    )
+    return [(offset, ours[offset][0]) for offset in ours.keys() & theirs.keys() if ours[offset] != theirs[offset]]
+
+
+def _check_divergence(name: str, directories: list[Path]) -> list[str]:
     """Report replicas that diverge before a batch that both have with the same offset and leader epoch."""
     histories = [
-        {(batch.base_offset, batch.leader_epoch): bytes(batch.view) for batch in iterate_batches(log)} for log in logs
+        {(batch.base_offset, batch.leader_epoch): batch for batch in iterate_batches(_log(directory, name))}
+        for directory in directories
     ]
+    cleaned_to = max(_cleaned_to(directory, name) for directory in directories)
     violations = []
     for (one, first), (two, second) in combinations(enumerate(histories, 1), 2):
         common = first.keys() & second.keys()
         if not common:
             continue
-        start, end = max(min(first), min(second))[0], max(common)[0]
-        kept = [{at: data for at, data in history.items() if start <= at[0] <= end} for history in (first, second)]
-        differing = sorted(at for at in kept[0].keys() | kept[1].keys() if kept[0].get(at) != kept[1].get(at))
+        start, end = max(min(first)[0], min(second)[0], cleaned_to), max(common)[0]
+        kept = [
+            {at: bytes(batch.view) for at, batch in history.items() if start <= at[0] <= end}
+            for history in (first, second)
+        ]
+        differing = [at for at in kept[0].keys() | kept[1].keys() if kept[0].get(at) != kept[1].get(at)]
+        differing = sorted(differing + _changed_records(first, second, cleaned_to))
         if differing:
             violations.append(
                 f"{name}: replicas {one} and {two} share {max(common)} and differ at {differing[:MAX_EXAMPLES]}"

@@ -17,6 +17,7 @@ from blumfeld.coordinator.group.streams.tasks import Owned
 from blumfeld.coordinator.runtime.decision import LogRecord
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.records import Record, build_batch, end_transaction_batch
+from blumfeld.storage.directories.checkpoint import CLEANER_OFFSETS, encode_offsets
 from tests.robustness.checker import check
 from tests.robustness.exactly_once import MAX_OPEN_MS, check_transactions, read_outcomes
 from tests.robustness.history import (
@@ -185,6 +186,20 @@ def test_internal_log_replicas_may_have_different_end_offsets(run: Run) -> None:
     for node in range(NODES):
         run.write(node, "__cluster_metadata", values[: 4 + node])
     assert run.violations() == []
+
+
+@pytest.mark.parametrize(("cleaned_to", "is_valid"), [(2, False), (3, True), (6, True)])
+def test_a_replica_may_lack_only_what_its_cleaner_has_reached(run: Run, cleaned_to: int, is_valid: bool) -> None:
+    skip_a_commit(run)
+    (run.home / "1" / CLEANER_OFFSETS).write_bytes(encode_offsets({("__consumer_offsets", 0): cleaned_to}))
+    assert (run.violations() == []) == is_valid
+
+
+def test_a_compacted_replica_may_not_have_another_record(run: Run) -> None:
+    for node in range(NODES):
+        run.write(node, "__consumer_offsets", [b"0", b"another" if node == 1 else b"1", b"2"])
+    (run.home / "1" / CLEANER_OFFSETS).write_bytes(encode_offsets({("__consumer_offsets", 0): 2}))
+    assert "__consumer_offsets-0: replicas 1 and 2 share (2, 1) and differ at [(1, 1)]" in run.violations()
 
 
 def test_acks_1_record_may_be_lost_shortly_after_a_broker_pause(run: Run) -> None:
