@@ -44,6 +44,8 @@ class KafkaPythonMember(PollingMember):
 
     def open(self) -> None:
         self._consumer = KafkaConsumer(self._topic, **self._settings)
+        # A leader without the topic's metadata rejoins, and can then hang (docs/reference/client-defects.md).
+        self._consumer.partitions_for_topic(self._topic)
 
     def poll(self) -> tuple[list[ConsumedRecord], frozenset[tuple[str, int]]]:
         try:
