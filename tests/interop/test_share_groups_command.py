@@ -121,10 +121,11 @@ def test_console_share_consumer_releases_and_rejects_records(tools: JavaTools, k
     for option, deliveries in (("--release", 5), ("--reject", 1)):
         group = unique_name("group")
         set_group_config(servers, group, share_auto_offset_reset="earliest")
-        arguments = ("--bootstrap-server", servers, "--topic", topic, "--group", group, "--timeout-ms", "5000")
-        output = tools.run(CONSUMER, *arguments, option).split()  # the output also contains the final timeout message
-        assert Counter(word for word in output if word.isdigit()) == dict.fromkeys("123", deliveries)
-        assert tools.run(CONSUMER, *arguments).split() == [], "all records should be archived"
+        arguments = ("--bootstrap-server", servers, "--topic", topic, "--group", group)
+        # A new group gets its partitions with its second heartbeat, after 5 s, so the first run counts records.
+        until_all = ("--timeout-ms", str(int(TIMEOUT_S * 1000)), "--max-messages", str(3 * deliveries))
+        assert Counter(tools.run(CONSUMER, *arguments, *until_all, option).split()) == dict.fromkeys("123", deliveries)
+        assert tools.run(CONSUMER, *arguments, "--timeout-ms", "5000").split() == [], "all records should be archived"
 
 
 def test_apache_kafka_formatter_decodes_share_group_records(tools: JavaTools, kafka: Kafka) -> None:
