@@ -147,7 +147,10 @@ async def check_round_trips(seed):
         assert codec.encode(codec.decode(payload, name), name) == payload, (seed, line)
 
 
-@pytest.mark.parametrize("seeds", [range(15), pytest.param(range(15, 600), marks=[pytest.mark.full, pytest.mark.slow])])
+MORE_SEEDS = [pytest.param(range(n, n + 65), marks=[pytest.mark.full, pytest.mark.slow]) for n in range(15, 600, 65)]
+
+
+@pytest.mark.parametrize("seeds", [range(15), *MORE_SEEDS])
 def test_consumed_json_reproduces_the_record(seeds):
     for seed in seeds:
         asyncio.run(check_round_trips(seed))

@@ -29,15 +29,17 @@ WORLDS = {
     "storage": StorageWorld,
     "transactions": TransactionWorld,
 }
-NEW_SEEDS = {
-    "cluster": 60,
-    "groups": 80,
-    "raft": 80,
-    "shares": 60,
-    "storage": 60,
-    "storage.moves": 80,
-    "transactions": 100,
-    "universe": 6,
+ROUNDS = 6
+"""The number of tests that share a simulation's new seeds, so that each stays far below the time limit of a test."""
+NEW_SEEDS_PER_ROUND = {
+    "cluster": 10,
+    "groups": 14,
+    "raft": 14,
+    "shares": 10,
+    "storage": 10,
+    "storage.moves": 14,
+    "transactions": 17,
+    "universe": 1,
 }
 
 
@@ -50,10 +52,12 @@ def test_invariants_hold_with_the_first_seeds(simulation, seed):
 
 @pytest.mark.full
 @pytest.mark.slow
-@pytest.mark.parametrize("simulation", NEW_SEEDS)
-def test_invariants_hold_with_new_seeds(simulation):
+@pytest.mark.parametrize("_round", range(ROUNDS))
+@pytest.mark.parametrize(("simulation", "count"), NEW_SEEDS_PER_ROUND.items())
+def test_invariants_hold_with_new_seeds(simulation, count, _round):
     first = random.SystemRandom().randrange(1 << 30)
-    arguments = ["-m", f"tests.sim.{simulation}", "--first", str(first), "--seeds", str(NEW_SEEDS[simulation])]
+    arguments = ["-m", f"tests.sim.{simulation}", "--first", str(first), "--seeds", str(count)]
+    print(f"replay: PYTHONHASHSEED=0 python {shlex.join(arguments)}")  # before the run, which may time out
     done = subprocess.run(
         [sys.executable, *arguments],
         cwd=Path(__file__).parents[2],
@@ -62,4 +66,4 @@ def test_invariants_hold_with_new_seeds(simulation):
         text=True,
         check=False,
     )
-    assert done.returncode == 0, f"{done.stdout}{done.stderr}\nreplay: PYTHONHASHSEED=0 python {shlex.join(arguments)}"
+    assert done.returncode == 0, done.stdout + done.stderr
