@@ -83,6 +83,9 @@ CONSUMER_SUITE = """
     GROUPS = [client.__name__ + suffix for client in CLIENTS for suffix in ("", "-thread")]
     TOPICS = {group: [f"{group}-mail", f"{group}-post"] for group in GROUPS}
     TOPICS |= {group: [f"{group}-mail"] for group in ("librdkafka", "librdkafka-thread")}
+    # With two topics, this consumer has a known problem (docs/reference/testing-rules.md): a heartbeat between their
+    # deletions revokes one of them, and the next poll then resumes the other at its old position.
+    TOPICS["consumer_protocol"] = ["consumer_protocol-mail"]
     polls = {}
 
     @pytest.fixture(scope="module")
