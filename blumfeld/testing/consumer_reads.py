@@ -16,12 +16,12 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.client.consumer.consumer import EARLIEST
 from blumfeld.client.errors import ClientError
 from blumfeld.client.groups import Groups
-from blumfeld.testing import client_activity
+from blumfeld.control import client_activity
 from blumfeld.testing.helpers import notices
 
 if TYPE_CHECKING:
     from blumfeld.control.client import Control
-    from blumfeld.testing.client_activity import TopicReads
+    from blumfeld.control.client_activity import TopicReads
     from blumfeld.testing.connection import Connection
 
 AUTOMATIC_COMMIT_S: Final = 6.0

@@ -11,12 +11,12 @@ import pytest
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.producing import Producer
 from blumfeld.concurrency.awaitables import maybe_await
+from blumfeld.control import client_activity
 from blumfeld.control.client import ControlError
 from blumfeld.control.node import BadRequest
 from blumfeld.control.routes import find_endpoint
 from blumfeld.protocol.frame import decode_response, encode_request
 from blumfeld.protocol.keys import ApiKey, request_class
-from blumfeld.testing import client_activity
 from blumfeld.testing.cluster_state import ClusterState
 from blumfeld.testing.helpers import polling
 from blumfeld.testing.simulation.cluster import PORT, SimulatedCluster

@@ -60,7 +60,7 @@ SUBJECTS = {
         tests=(
             "tests/control/endpoints/test_*.py",
             "tests/testing/isolation/test_*.py",
-            "tests/testing/test_client_activity.py",
+            "tests/control/test_client_activity.py",
             "tests/testing/test_consumer_read*.py",
         ),
     ),

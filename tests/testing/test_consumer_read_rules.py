@@ -6,8 +6,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from blumfeld.testing import client_activity, consumer_reads
-from blumfeld.testing.client_activity import Connection, Reads, TopicReads
+from blumfeld.control import client_activity
+from blumfeld.control.client_activity import Connection, Reads, TopicReads
+from blumfeld.testing import consumer_reads
 from blumfeld.testing.helpers import notices
 
 

@@ -9,8 +9,8 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from typing import TYPE_CHECKING
 
+from blumfeld.control import client_activity
 from blumfeld.control.client import ControlError
-from blumfeld.testing import client_activity
 from blumfeld.testing.isolation import RECORDS, RESET, TOPICS
 from blumfeld.testing.isolation.evictions import Evictions
 from blumfeld.testing.isolation.records_mode import RecordsMode

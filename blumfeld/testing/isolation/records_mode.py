@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, Final
 
 from blumfeld.checks.events import printable
 from blumfeld.client.errors import ClientError
+from blumfeld.control import client_activity
 from blumfeld.control.client import ControlError
 from blumfeld.protocol.primitives import uuid_to_text
-from blumfeld.testing import client_activity
 from blumfeld.testing.helpers import names, notices
 from blumfeld.testing.isolation.end_offsets import read_end_offsets
 from blumfeld.testing.isolation.mode import Circumstances, IsolationFailed, Mode

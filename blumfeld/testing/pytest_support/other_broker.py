@@ -83,7 +83,7 @@ class OtherBroker:
             return
         self._brokers.discard(broker)
         with suppress(Exception):  # a test's mocks can raise anything
-            from blumfeld.testing.client_activity import has_had_clients
+            from blumfeld.control.client_activity import has_had_clients
 
             control = broker.control
             control.timeout_s = _TIMEOUT_S

@@ -14,8 +14,8 @@ import threading
 from contextlib import ExitStack, nullcontext, suppress
 from typing import Final
 
+from blumfeld.control import client_activity
 from blumfeld.env.unpatched import real_files
-from blumfeld.testing import client_activity
 from blumfeld.testing.helpers.notices import note
 from blumfeld.testing.helpers.polling import blocked_loop_hint, poll
 from blumfeld.testing.services.command import Command

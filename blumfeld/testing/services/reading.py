@@ -25,15 +25,15 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.client.admin import group_members
 from blumfeld.client.errors import RequestFailed
 from blumfeld.client.groups import Groups
+from blumfeld.control import client_activity
 from blumfeld.control.client import ControlError
 from blumfeld.env.printable import printable
 from blumfeld.env.unpatched import real_time
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.testing import client_activity
 
 if TYPE_CHECKING:
     from blumfeld.client.admin.group_members import Group, Partition
-    from blumfeld.testing.client_activity import Connection
+    from blumfeld.control.client_activity import Connection
     from blumfeld.testing.services.target import Target
 
 SETTLE_S: Final = 2.0

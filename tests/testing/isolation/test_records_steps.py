@@ -227,7 +227,7 @@ def test_a_restore_recognizes_only_a_limited_number_of_seeded_states(suite, monk
 
 def test_the_live_clients_are_reported_only_during_the_test_and_up_to_twenty_lines(suite, monkeypatch):
     lines = [f"client {number}" for number in range(20)]
-    monkeypatch.setattr("blumfeld.testing.client_activity.remove_departed", lambda _: lines)
+    monkeypatch.setattr("blumfeld.control.client_activity.remove_departed", lambda _: lines)
     suite.isolation.share(MODES)
     steps = suite.isolation.modes[RECORDS]
     steps.prepare(Circumstances(follows_test=True))

@@ -2,11 +2,11 @@
 
 import pytest
 
+from blumfeld.control import client_activity
 from blumfeld.control.client import Control
 from blumfeld.control.injection import client_tracker
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
-from blumfeld.testing import client_activity
 from tests.helpers.tracked_cluster import JOIN, tracked_cluster
 
 HEARTBEAT = {"group_id": "shop", "member_id": "AAAAAAAAAAAAAAAAAAAAAQ", "member_epoch": 0}
