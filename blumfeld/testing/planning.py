@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 
 from blumfeld.config.kafka_config import parse_settings
+from blumfeld.config.properties import parse_properties
+from blumfeld.config.values import ConfigError
+from blumfeld.config.variables import environment_properties, without_node
 from blumfeld.launch.settings.planning import StartOptions, inherited_settings, plan_cluster
 from blumfeld.launch.settings.saved_settings import CONTROL_PORT, NO_SETTINGS, of_cluster
 from blumfeld.node.plan import Plan
@@ -37,6 +43,19 @@ def check_keep_data(keep_data: object, brokers: int, *, has_path: bool) -> None:
         raise ValueError("keep_data=False: only a single broker without a data directory runs in memory; omit it")
 
 
+def _sets_control_port(plan: Plan) -> bool:
+    """Return whether the profile, a variable or the properties file sets the control port.
+
+    A setting in the plan would override all three.
+    """
+    if plan.profile == "test" or CONTROL_PORT in environment_properties(without_node(os.environ)):
+        return True
+    if plan.config_file:
+        with suppress(OSError, ConfigError):  # the broker meets the same error, and reports it
+            return CONTROL_PORT in parse_properties(Path(plan.config_file).read_bytes(), plan.config_file)
+    return False
+
+
 def plan_for_tests(request: StartOptions) -> Plan:
     """Plan a cluster as `blumfeld up` does, but with a control port and without the saved listener addresses.
 
@@ -47,5 +66,5 @@ def plan_for_tests(request: StartOptions) -> Plan:
         addresses = before.address_settings
         inherited = inherited_settings(of_cluster(replace(before, address_settings=())), request, cluster_directory)
     plan = plan_cluster(request, cluster_directory, inherited, node_id=_configured_node_id(request.settings))
-    control = () if inherited.profile in (None, "test") else (f"{CONTROL_PORT}=0",)  # for faults and the clock
+    control = () if _sets_control_port(plan) else (f"{CONTROL_PORT}=0",)
     return replace(plan, settings=(*control, *plan.settings), address_settings=addresses)

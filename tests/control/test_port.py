@@ -94,9 +94,9 @@ def test_control_port_of_a_secured_broker_requires_the_secret(tmp_path: Path) ->
 
 
 @pytest.mark.slow
-def test_dev_profile_has_no_control_port() -> None:
+def test_a_cluster_can_disable_its_control_port() -> None:
     with (
-        Cluster(profile="dev") as cluster,
+        Cluster(profile="dev", config={"blumfeld.control.port": -1}) as cluster,
         pytest.raises(ControlRefused, match="has no control port"),
     ):
         cluster.control().ask("verbs")
