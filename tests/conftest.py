@@ -11,7 +11,9 @@ import pytest
 from bench.bytecode import keep_bytecode
 from tests.interop import java
 
-pytest_plugins = [f"tests.plugins.{name}" for name in ("tiers", "hypothesis_seeds", "leaked_clients", "overhead")]
+pytest_plugins = [
+    f"tests.plugins.{name}" for name in ("tiers", "hypothesis_seeds", "leaked_clients", "observer_errors", "overhead")
+]
 
 keep_bytecode()  # The tests start hundreds of processes.
 signal.signal(signal.SIGINT, signal.default_int_handler)  # Shells start background jobs with SIGINT ignored.

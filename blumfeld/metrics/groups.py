@@ -168,9 +168,7 @@ class GroupCollector:
         context = Context(header, Peer(0, "", _THIS_HOST, _THIS_HOST, 0))
         response = await maybe_await(handler(broker, context, request))
         await yield_to_loop()
-        if isinstance(response, EncodedResponse):
-            return type(request).RESPONSE.decode(b"".join(response.encode_parts(version)), version)
-        return cast("R", response)
+        return cast("R", response.decode() if isinstance(response, EncodedResponse) else response)
 
 
 def _batches(group_ids: list[str]) -> Iterator[list[str]]:

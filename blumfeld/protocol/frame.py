@@ -117,13 +117,18 @@ def _read_tags(view: memoryview, position: int) -> tuple[dict[int, bytes], int]:
 class EncodedResponse:
     """An immutable response that is encoded once for one API version and can be sent to many clients."""
 
-    __slots__ = ("FLEXIBLE", "KEY", "_parts", "size")
+    __slots__ = ("FLEXIBLE", "KEY", "_parts", "_version", "size")
 
     def __init__(self, response: Response, version: int) -> None:
         self.KEY = response.KEY
         self.FLEXIBLE = response.FLEXIBLE
         self._parts = response.encode_parts(version)
+        self._version = version
         self.size = sum(map(len, self._parts))
+
+    def decode(self) -> Response:
+        """Decode a copy of the response. Its version can differ from that of an ApiVersions request (KIP-511)."""
+        return response_class(self.KEY).decode(b"".join(self._parts), self._version)
 
     def encode_parts(self, version: int) -> list[Buffer]:
         """Return the buffers of the encoded response, in a new list that the caller may modify."""

@@ -129,11 +129,12 @@ class RawClient(asyncio.Protocol):
         self._received = b""
         self._settle(lambda: self._transport.write(b"".join(encode_request(key, version, 0, self._client_id, request))))
 
-    def send(self, key, fields, version=3):
+    def send(self, key, fields, version=3, response_version=None):
         self.start(key, fields, version)
         while not self._received:
+            assert not self._transport.is_closing(), "the broker closed the connection"
             self._world.pause(SETTLE_S)
-        return decode_response(self._received[4:], key, version)[1]
+        return decode_response(self._received[4:], key, version if response_version is None else response_version)[1]
 
     def fetch(self, offset, **fields):
         return self.send(ApiKey.FETCH, _fetch(offset) | fields, 16)

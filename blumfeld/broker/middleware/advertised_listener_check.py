@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from blumfeld.broker.metadata.advertised_addresses import Address, AdvertisedAddresses
 from blumfeld.broker.middleware.chain import Layer, Middleware
+from blumfeld.broker.middleware.observer_guard import ObserverGuard
 from blumfeld.protocol.keys import ApiKey
 
 if TYPE_CHECKING:
@@ -68,6 +69,7 @@ class AdvertisedListenerCheck(Middleware):
     def __init__(self, broker: Broker, dispatcher: Dispatcher) -> None:
         self._broker = broker
         self._dispatcher = dispatcher
+        self._guard = ObserverGuard("check of the advertised listener")
         self._is_watching = False
         self._tracked: dict[bytes, _TrackedClient] = {}
         self._connected: set[bytes] = set()
@@ -78,7 +80,8 @@ class AdvertisedListenerCheck(Middleware):
             return start
 
         def watch(peer: Peer, frame: bytearray, version: int, waited_s: float) -> list[Buffer] | PendingResponse | None:
-            self._inspect(peer, frame)
+            with self._guard:
+                self._inspect(peer, frame)
             return start(peer, frame, version, waited_s)
 
         return watch
@@ -102,7 +105,8 @@ class AdvertisedListenerCheck(Middleware):
             broker: Broker, context: Context, request: MetadataRequest
         ) -> AnyResponse | Awaitable[AnyResponse | None] | None:
             if request.topics is not None:  # a client that lists all topics may need nothing more
-                self._track(context, ApiKey.METADATA, request.topics)
+                with self._guard:
+                    self._track(context, ApiKey.METADATA, request.topics)
             return handle(broker, context, request)
 
         return metadata
@@ -111,13 +115,10 @@ class AdvertisedListenerCheck(Middleware):
         from blumfeld.protocol.messages.find_coordinator import FindCoordinatorResponse
 
         def track(context: Context, response: FindCoordinatorResponse) -> FindCoordinatorResponse:
-            found = (
-                [response.node_id]
-                if response.host
-                else [coordinator_entry.node_id for coordinator_entry in response.coordinators]
-            )
-            if self._broker.node_id in found:
-                self._track(context, ApiKey.FIND_COORDINATOR)
+            with self._guard:
+                found = [response.node_id] if response.host else [entry.node_id for entry in response.coordinators]
+                if self._broker.node_id in found:
+                    self._track(context, ApiKey.FIND_COORDINATOR)
             return response
 
         async def track_async(

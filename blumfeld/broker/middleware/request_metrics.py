@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from blumfeld.broker.dispatch import Api, PendingResponse
 from blumfeld.broker.middleware.chain import Middleware
+from blumfeld.broker.middleware.observer_guard import ObserverGuard
 from blumfeld.protocol.keys import ApiKey
 
 if TYPE_CHECKING:
@@ -68,6 +69,7 @@ class RequestStats:
 
     def __init__(self, monotonic: Callable[[], float]) -> None:
         self.monotonic = monotonic
+        self.guard = ObserverGuard("latency sampler")
         self.counted: dict[int, list[RequestCounter]] = {}
         """The counters by API key and version."""
         self.by_followers: dict[int, int] = {}
@@ -83,10 +85,11 @@ class RequestStats:
 
     def add(self, names: list[str], timed: LatencySample) -> None:
         """Record a latency sample under each name in `names`, such as Fetch and FetchConsumer."""
-        for name in names:
-            if name not in self.timed:
-                self.timed[name] = deque(maxlen=MAX_SAMPLES)
-            self.timed[name].append(timed)
+        with self.guard:
+            for name in names:
+                if name not in self.timed:
+                    self.timed[name] = deque(maxlen=MAX_SAMPLES)
+                self.timed[name].append(timed)
 
     def numbers(self) -> list[tuple[str, int, int]]:
         """Return a (request name, version, count) tuple for each API version that has been used.
@@ -146,7 +149,8 @@ class RequestMetrics(Middleware):
     ) -> list[Buffer] | PendingResponse | None:
         requests = self._requests
         began = requests.monotonic()
-        counted.time_next(began)
+        with requests.guard:
+            counted.time_next(began)
         self._is_follower = False
         reply = start(peer, frame, counted.version, waited_s)
         returned = requests.monotonic()

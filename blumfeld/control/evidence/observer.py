@@ -10,6 +10,7 @@ Invariants:
 - A request's partitions are listed before it is handled, because later layers remove the partitions that they reject.
 - Records are decompressed and decoded only in a worker thread.
 - Whatever a limit discards is counted in `dropped`, except for the records after a batch's first `SAMPLED_RECORDS`.
+  So is each error of the observer itself.
 """
 
 from __future__ import annotations
@@ -21,12 +22,14 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import count, islice
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypedDict, TypeVar, cast
 from zlib import crc32
 
 from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.middleware.chain import Layer, Middleware
+from blumfeld.broker.middleware.observer_guard import ObserverGuard
 from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.control.evidence.events import (
     NO_RESPONSE,
@@ -55,7 +58,7 @@ from blumfeld.control.node import BadRequest
 from blumfeld.protocol.batch import PREFIX_SIZE, CorruptBatch, RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
-from blumfeld.protocol.keys import ApiKey, response_class
+from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.records import read_records
 from blumfeld.protocol.schema import R
 from blumfeld.storage.errors import SliceLost
@@ -139,33 +142,37 @@ class _Exchange:
 class _WrittenOffsets(Middleware):
     """The layer behind injected faults, which sees a Produce response before a fault replaces or discards it."""
 
-    def __init__(self) -> None:
+    def __init__(self, guard: ObserverGuard) -> None:
+        self._guard = guard
         self.listeners: dict[int, OnResponse] = {}
         """The receiver of each running request's response, by the `id` of the request's context."""
 
     def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
         def handle(broker: Broker, context: Context, request: Any) -> Any:
-            return _call(handler, broker, context, request, self.listeners.get(id(context)))
+            return _call(partial(handler, broker, context, request), self.listeners.get(id(context)), self._guard)
 
         return handle if key is ApiKey.PRODUCE else handler
 
 
-def _call(handler: Handler, broker: Broker, context: Context, request: Any, on_response: OnResponse | None) -> Any:
+def _call(handle: Callable[[], Any], on_response: OnResponse | None, guard: ObserverGuard) -> Any:
     """Run a handler and return its result. Call `on_response` once, however the request ends."""
     if on_response is None:
-        return handler(broker, context, request)
+        return handle()
+
+    def observe(response: object) -> None:
+        with guard:
+            on_response(response)
+
     try:
-        result = handler(broker, context, request)
+        result = handle()
     except Exception:
-        on_response(None)
+        observe(None)
         raise
     if not isinstance(result, Awaitable):
-        on_response(result)
+        observe(result)
         return result
     future = asyncio.ensure_future(result.response if isinstance(result, OrderedResponse) else result)
-    future.add_done_callback(
-        lambda _: on_response(None if future.cancelled() or future.exception() else future.result())
-    )
+    future.add_done_callback(lambda _: observe(None if future.cancelled() or future.exception() else future.result()))
     return OrderedResponse(future) if isinstance(result, OrderedResponse) else future
 
 
@@ -183,14 +190,19 @@ class Observer(Middleware):
         self._count = self._skipped = self._sampling_bytes = 0
         self._sequence = count()
         self._connections: dict[tuple[str, int], _Connection] = {}
-        self._written = _WrittenOffsets()
+        self._guard = ObserverGuard("evidence log")
+        self._written = _WrittenOffsets(self._guard)
         self._starts: dict[str, tuple[int, int]] = {}
         self._api_versions: dict[tuple[str, str, int], None] = {}
         """Outlives the log, because a client that stays connected rarely repeats its Metadata request."""
 
+    @property
+    def _missed(self) -> int:
+        return self._skipped + self._guard.failures
+
     def start(self, user: str) -> None:
         """Start observing on behalf of `user`, whose reads begin at this point unless they pass a cursor."""
-        self._starts[user] = self._count, self._skipped
+        self._starts[user] = self._count, self._missed
         self._set_middleware(Layer.OBSERVER, self)
         self._set_middleware(Layer.WRITTEN_OFFSETS, self._written)
 
@@ -210,14 +222,14 @@ class Observer(Middleware):
     def read(self, user: str, cursor: Sequence[int] | None = None) -> Awaitable[Log]:
         """Return the events since `user` started, or since the `cursor` of an earlier result."""
         self._record_closed_connections()
-        first, skipped = cursor or self._starts[user]
+        first, missed = cursor or self._starts[user]
         wanted = max(self._count - first, 0)
         events = list(islice(reversed(self._events), wanted))[::-1]
         result: Log = {
             "log": self._id,
             "cluster_id": self._broker.cluster_id,
-            "cursor": [self._count, self._skipped],
-            "dropped": wanted - len(events) + self._skipped - skipped,
+            "cursor": [self._count, self._missed],
+            "dropped": wanted - len(events) + self._missed - missed,
             "topics": list(islice(self._broker.image.topics.ids, MAX_ITEMS)),
             "events": [],
             "api_versions": list(self._api_versions),
@@ -235,13 +247,13 @@ class Observer(Middleware):
             return handler
 
         def handle(broker: Broker, context: Context, request: Any) -> Any:
-            exchange = self._begin(context)
-            if exchange is None:
-                return handler(broker, context, request)
-            if key.name in SIGNATURE_APIS and not (exchange.common["software"] or exchange.common["own"]):
-                self._note_versions(exchange.common["client_id"], key, context)
-            on_response = observe(self, exchange, request)
-            return _call(handler, broker, context, request, on_response)
+            on_response = None
+            with self._guard:
+                if (exchange := self._begin(context)) is not None:
+                    if key.name in SIGNATURE_APIS and not (exchange.common["software"] or exchange.common["own"]):
+                        self._note_versions(exchange.common["client_id"], key, context)
+                    on_response = observe(self, exchange, request)
+            return _call(partial(handler, broker, context, request), on_response, self._guard)
 
         return handle
 
@@ -367,7 +379,8 @@ class Observer(Middleware):
 
         def finish(future: asyncio.Future[bool]) -> None:
             self._sampling_bytes -= size
-            self._skipped += future.cancelled() or future.exception() is not None or not future.result()
+            with self._guard:
+                self._skipped += future.cancelled() or not future.result()
 
         self._sampling_bytes += size
         self._thread.do(_sample, event, batch).add_done_callback(finish)
@@ -510,8 +523,7 @@ class Observer(Middleware):
 
         def on_response(response: object) -> None:
             if isinstance(response, EncodedResponse):  # a cached Heartbeat response of a few bytes
-                version = exchange.context.api_version
-                response = response_class(response.KEY).decode(b"".join(response.encode_parts(version)), version)
+                response = response.decode()
             error = _error(response)
             if request.KEY is ApiKey.JOIN_GROUP and error in ("", "MEMBER_ID_REQUIRED", NO_RESPONSE):
                 timeout_ms = cast("JoinGroupRequest", request).session_timeout_ms

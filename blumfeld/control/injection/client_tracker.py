@@ -10,6 +10,7 @@ A fetch position is valid if the response has no error for the partition. A fetc
 because the broker responds to an error at once.
 
 Invariant: every table has a bound. A dropped entry makes an answer unknown, and never makes a client look departed.
+The same holds for a request that could not be observed.
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ from blumfeld.protocol.keys import ApiKey
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
     from blumfeld.broker.dispatch import ClientInformation
+    from blumfeld.broker.middleware.observer_guard import ObserverGuard
     from blumfeld.control.injection.connection_activity import ConnectionActivity
 
 K = TypeVar("K")
@@ -93,8 +95,9 @@ class Reads:
 class ClientTracker:
     """The fetch positions, reads and owners that one broker has seen."""
 
-    def __init__(self, broker: Broker) -> None:
+    def __init__(self, broker: Broker, guard: ObserverGuard) -> None:
         self._broker = broker
+        self._guard = guard
         self.id = f"{broker.node_id}-{broker.env.entropy.randrange(1 << 62):x}"
         """A name that differs after a restart, when connection IDs start again."""
         self.has_clients = False
@@ -143,7 +146,11 @@ class ClientTracker:
     def presence(self, owned: Owned) -> Presence | None:
         """Return the presence of the owner of a member or transactional ID, or None if no request has named it."""
         found = [owner.presence for owner in self._owners.get(owned, ())]
-        return "connected" if "connected" in found else found[-1] if found else None
+        if "connected" in found:
+            return "connected"
+        if self._guard.failures:  # the request that was missed may have come from a new connection of this owner
+            return "unknown"
+        return found[-1] if found else None
 
     def _own(self, owned: Owned, owner: Owner) -> None:
         others = [other for other in self._owners.get(owned, ()) if other.client is not owner.client]

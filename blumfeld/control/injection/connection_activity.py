@@ -22,6 +22,8 @@ _PRODUCE_API: Final = ApiKey.PRODUCE.name
 _FETCH_APIS: Final = frozenset({ApiKey.FETCH.name, ApiKey.SHARE_FETCH.name})
 _ROUTINE_ERRORS: Final = frozenset({"MEMBER_ID_REQUIRED", "REBALANCE_IN_PROGRESS"})
 """Error codes that are a normal part of the group protocol and are therefore not recorded."""
+_VERSION_NEGOTIATION: Final = "API_VERSIONS", "UNSUPPORTED_VERSION"
+"""The normal response to a client that is newer than the broker, which is not recorded either."""
 _RECONNECT_ERRORS: Final = frozenset(
     {"NOT_COORDINATOR", "COORDINATOR_NOT_AVAILABLE", "REQUEST_TIMED_OUT", "NETWORK_EXCEPTION"}
 )
@@ -96,7 +98,7 @@ class ConnectionActivity:
         if throttled_ms:
             self.throttled_ms, self.throttled_at_ms = throttled_ms, entry.at_ms
         for error in entry.errors:
-            if error in _ROUTINE_ERRORS:
+            if error in _ROUTINE_ERRORS or (entry.api, error) == _VERSION_NEGOTIATION:
                 continue
             summary = self.errors.pop((entry.api, error), None) or ErrorSummary(entry.at_ms)
             summary.last_ms = entry.at_ms

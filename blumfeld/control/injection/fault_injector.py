@@ -119,11 +119,7 @@ class FaultInjector(Middleware):
         def handle(broker: Broker, context: Context, request: Any) -> Any:
             if key is ApiKey.API_VERSIONS and context.header.correlation_id == -1:
                 return handler(broker, context, request)  # an unsupported ApiVersions version
-            entry = (
-                None
-                if log is None
-                else log.begin(key, context, request, affected_partitions(broker, request), broker.env.clock)
-            )
+            entry = None if log is None else log.begin(context, request)
             for fault in faults:
                 if fault.should_fire(
                     key,

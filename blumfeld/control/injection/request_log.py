@@ -3,26 +3,23 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Awaitable, Iterable
+from collections.abc import Awaitable
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from blumfeld.broker.context import OrderedResponse
+from blumfeld.broker.middleware.observer_guard import ObserverGuard
 from blumfeld.control.injection.client_tracker import ClientTracker
 from blumfeld.control.injection.connection_activity import ConnectionActivity
-from blumfeld.control.injection.error_injection import errors_in
+from blumfeld.control.injection.error_injection import affected_partitions, errors_in
 from blumfeld.protocol.frame import EncodedResponse
-from blumfeld.protocol.keys import response_class
 from blumfeld.protocol.schema import Request, Response
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
     from blumfeld.broker.dispatch import ClientInformation, Peer
     from blumfeld.control.injection.client_tracker import Observer
-    from blumfeld.control.injection.fault import PartitionRef
-    from blumfeld.env.clock import Clock
-    from blumfeld.protocol.keys import ApiKey
     from blumfeld.protocol.messages.join_group import JoinGroupRequest
     from blumfeld.security.principal import Principal
 
@@ -90,13 +87,14 @@ class RequestLog:
     """The most recent client requests of one broker."""
 
     def __init__(self, broker: Broker) -> None:
-        self.tracker = ClientTracker(broker)
+        self._broker = broker
+        self._guard = ObserverGuard("request log")
+        self.tracker = ClientTracker(broker, self._guard)
         self.entries: deque[RequestEntry] = deque(maxlen=MAX_ENTRIES)
         self.connections: dict[tuple[str, int], tuple[ClientIdentity, ConnectionActivity]] = {}
         """Each connection's identity and activity by (listener, connection ID), least recently active first."""
         self.lowest_session_timeout_ms: int | None = None
         """The lowest session timeout of any JoinGroup request, also of those that are no longer in `entries`."""
-        self._clock: Clock
 
     def track(self, peer: Peer) -> ConnectionActivity:
         """Mark a connection as the most recently active, and return its activity record."""
@@ -111,16 +109,19 @@ class RequestLog:
         self.connections[key] = connections
         return connections[1]
 
-    def begin(
-        self, key: ApiKey, context: Context, request: Request, partitions: Iterable[PartitionRef] | None, clock: Clock
-    ) -> RequestEntry:
-        """Record a newly received request in the request log, and return the new log entry."""
-        self._clock = clock
+    def begin(self, context: Context, request: Request) -> RequestEntry | None:
+        """Record a newly received request. Return its log entry, or None if it could not be recorded."""
+        with self._guard:
+            return self._add_entry(context, request)
+        return None
+
+    def _add_entry(self, context: Context, request: Request) -> RequestEntry:
+        clock = self._broker.env.clock
         topics: dict[str, list[int]] = {}
-        for topic, index in islice(partitions or (), MAX_PARTITIONS):
+        for topic, index in islice(affected_partitions(self._broker, request) or (), MAX_PARTITIONS):
             topics.setdefault(topic[:MAX_NAME_LENGTH], []).extend([] if index is None else [index])
         entry = RequestEntry(
-            key.name,
+            request.KEY.name,
             context.api_version,
             context.client_id[:MAX_NAME_LENGTH],
             context.client_host,
@@ -143,31 +144,28 @@ class RequestLog:
 
         Return the response. If the response is still pending, return an awaitable that yields it.
         """
-        observe = self.tracker.on_request(context, request, entry.activity, response)
+        observe = None
+        with self._guard:
+            observe = self.tracker.on_request(context, request, entry.activity, response)
         if not isinstance(response, Awaitable):
-            self._end(entry, response, context.api_version, observe)
+            self._end(entry, response, observe)
             return response
-        later = self._record_when_ready(entry, response, context.api_version, observe)
+        later = self._record_when_ready(entry, response, observe)
         return OrderedResponse(later) if isinstance(response, OrderedResponse) else later
 
-    async def _record_when_ready(
-        self, entry: RequestEntry, pending: Awaitable[Any], version: int, observe: Observer | None
-    ) -> Any:
+    async def _record_when_ready(self, entry: RequestEntry, pending: Awaitable[Any], observe: Observer | None) -> Any:
         response = await pending
-        self._end(entry, response, version, observe)
+        self._end(entry, response, observe)
         return response
 
-    def _end(
-        self, entry: RequestEntry, response: Response | EncodedResponse | None, version: int, observe: Observer | None
-    ) -> None:
-        entry.activity.is_delayed = False
-        entry.took_ms = (self._clock.monotonic() - entry.started_s) * 1000
-        if isinstance(response, EncodedResponse):
-            if response.size > MAX_DECODED_BYTES:
-                return
-            response = response_class(response.KEY).decode(b"".join(response.encode_parts(version)), version)
-        if response is not None:
-            entry.errors = sorted({error.name for error in errors_in(response)})
-            entry.activity.record_response(entry, getattr(response, "throttle_time_ms", 0))
-            if observe is not None:
-                observe(response)
+    def _end(self, entry: RequestEntry, response: Response | EncodedResponse | None, observe: Observer | None) -> None:
+        with self._guard:
+            entry.activity.is_delayed = False
+            entry.took_ms = (self._broker.env.clock.monotonic() - entry.started_s) * 1000
+            if isinstance(response, EncodedResponse):
+                response = response.decode() if response.size <= MAX_DECODED_BYTES else None
+            if response is not None:
+                entry.errors = sorted({error.name for error in errors_in(response)})
+                entry.activity.record_response(entry, getattr(response, "throttle_time_ms", 0))
+                if observe is not None:
+                    observe(response)

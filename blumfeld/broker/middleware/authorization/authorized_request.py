@@ -14,7 +14,7 @@ from blumfeld.broker.context import OrderedResponse
 from blumfeld.protocol import versions
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
-from blumfeld.protocol.keys import ApiKey, response_class
+from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.schema import R, Request, Response, Struct
 from blumfeld.security.acls import CLUSTER_NAME, Operation, ResourceType
 
@@ -140,19 +140,13 @@ class AuthorizedRequest(Generic[Q_co]):
         response = await reply if isinstance(reply, Awaitable) else reply
         if isinstance(response, EncodedResponse):  # large, so decode, transform and re-encode it in a thread
             version = self.context.api_version
-            return await self.broker.worker_pool.do(
-                lambda: EncodedResponse(transform(_decode(response, version)), version)
-            )
+            return await self.broker.worker_pool.do(lambda: EncodedResponse(transform(response.decode()), version))
         return None if response is None else transform(response)
 
 
 def _replace_array(message: Struct, old: Sequence[A], new: list[A]) -> None:
     """Assign `new` to the field that holds `old`. `old` is left unchanged, because other messages may share it."""
     setattr(message, next(field.name for field in type(message).fields if getattr(message, field.name) is old), new)
-
-
-def _decode(response: EncodedResponse, version: int) -> Response:
-    return response_class(response.KEY).decode(b"".join(response.encode_parts(version)), version)
 
 
 def split_authorized(
