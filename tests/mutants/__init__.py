@@ -64,6 +64,19 @@ SUBJECTS = {
             "tests/testing/test_consumer_read*.py",
         ),
     ),
+    "services": Subject(
+        sources=("blumfeld/testing/services/**/*.py",),
+        tests=("tests/testing/services/**/test_*.py",),
+    ),
+    "tracker": Subject(
+        sources=("blumfeld/control/injection/client_tracker.py",),
+        tests=(
+            "tests/broker/middleware/test_observer_guard.py",
+            "tests/control/injection/test_client_tracker.py",
+            "tests/control/test_client_activity.py",
+            "tests/testing/test_consumer_reads.py",
+        ),
+    ),
     "verdict": Subject(
         sources=("blumfeld/checks/crash/verdict/*.py",),
         tests=("tests/checks/crash/verdict/test_*.py",),

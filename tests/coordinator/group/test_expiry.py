@@ -65,6 +65,16 @@ def test_active_group_of_another_protocol_type_keeps_all_offsets() -> None:
     assert world.offsets() == {T0: 1}
 
 
+def test_group_does_not_expire_while_its_first_offsets_are_in_an_open_transaction() -> None:
+    world = world_with_retention()
+    world.write(offset_commit("g", *T0, CommittedOffset(4, -1, "", START_MS)), producer_id=3)
+    world.advance(2 * CHECK)
+    world.machine.replay_end_transaction(3, committed=True)
+    assert (world.state(), world.offsets()) == ("Empty", {T0: 4})
+    world.advance(RETENTION)
+    assert (world.state(), world.offsets()) == ("Dead", {})
+
+
 def test_commit_can_set_its_own_retention_time() -> None:
     """OffsetCommit up to version 4 allows this. The offset is stored in record version 1."""
     world = world_with_retention()
