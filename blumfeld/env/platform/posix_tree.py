@@ -4,7 +4,7 @@ A tree is treated like a container: its first process gets SIGTERM, and its exit
 
 A process belongs to a tree if it is in the tree's session, has its `MARKER_VARIABLE`, or is the child of a
 process that belongs to it. No single rule is enough, because a child can start a session, clear its environment, or
-outlive its parent.
+outlive its parent. Where processes cannot be listed, as in a macOS sandbox, the tree is the first process's group.
 
 Invariant: no process of a tree outlives `ProcessTree.kill`. If this process gets SIGKILL, a guard process kills the
 first process's group, but processes in other groups survive.
@@ -64,6 +64,7 @@ class ProcessTree:
         self._marker = os.urandom(8).hex()
         self._others_due_s: float | None = None
         self._pid: int | None = None
+        self._group: int | None = None
         self._known: list[psutil.Process] = []
         self._cleanup = ExitStack()
 
@@ -102,7 +103,7 @@ class ProcessTree:
             # The child reports its own ID, because this process could be killed before it learns that ID.
             preexec_fn=lambda: os.write(to_guard, b"%d\n" % os.getpid()),
         )
-        self._pid = self._first.pid
+        self._pid = self._group = self._first.pid
         reader = threading.Thread(target=read_output, args=(self._first.stdout,), daemon=True)
         reader.start()
         self._cleanup.callback(reader.join, 1.0)
@@ -114,7 +115,9 @@ class ProcessTree:
 
     def local_ports(self) -> set[int]:
         """Return the local ports of the TCP sockets of the tree's processes."""
-        return {each.laddr.port for process in self.scan() for each in tcp_sockets(process) if each.laddr}
+        found = self._try_scan()
+        pids = [self._pid] if found is None else [process.pid for process in found]
+        return {port for pid in pids if pid is not None for port in _ports(pid)}
 
     def terminate(self, others_after_s: float) -> None:
         """Send SIGTERM to the first process.
@@ -122,7 +125,7 @@ class ProcessTree:
         A wrapper may not forward the signal. `has_stopped` therefore sends it to the other processes once the first has
         exited, or after `others_after_s`.
         """
-        self.scan()  # some children can be recognized only while their parent runs
+        self._try_scan()  # some children can be recognized only while their parent runs
         self._first.terminate()
         self._others_due_s = real_time.monotonic() + others_after_s
 
@@ -131,23 +134,46 @@ class ProcessTree:
         has_exited = self.exit_code is not None
         if self._others_due_s is not None and (has_exited or real_time.monotonic() > self._others_due_s):
             self._others_due_s = None
-            _signal([process for process in self.scan() if process.pid != self._pid], signal.SIGTERM)
+            if (found := self._try_scan()) is None:
+                self._signal_group(signal.SIGTERM)
+            else:
+                _signal([process for process in found if process.pid != self._pid], signal.SIGTERM)
         # Callers poll this method, so it scans the machine's processes only once the known ones have exited.
-        return has_exited and not any(map(_is_alive, self._known)) and not self.scan()
+        return has_exited and not any(map(_is_alive, self._known)) and not self._signal_all(0)
 
     @deferring_signals()
     def kill(self) -> None:
         """Kill all processes, and wait until they have exited."""
         deadline_s = real_time.monotonic() + KILL_TIMEOUT_S
-        while (found := self.scan()) and real_time.monotonic() < deadline_s:
-            _signal(found, signal.SIGKILL)
+        while self._signal_all(signal.SIGKILL) and real_time.monotonic() < deadline_s:
             sleep(POLL_S)
         if self._pid is not None:
             self._first.poll()
         self._cleanup.close()
 
+    def _signal_all(self, number: int) -> bool:
+        """Send a signal to all processes, and return whether there were any. Signal 0 has no effect on them."""
+        if (found := self._try_scan()) is None:
+            return self._signal_group(number)
+        _signal(found, number)
+        return bool(found)
+
+    def _signal_group(self, number: int) -> bool:
+        if self._group is not None:
+            self._first.poll()  # a zombie counts as a member
+            try:
+                os.killpg(self._group, number)
+            except (ProcessLookupError, PermissionError):  # macOS raises the latter if only zombies are left
+                self._group = None  # another process can get this ID now
+        return self._group is not None
+
+    def _try_scan(self) -> list[psutil.Process] | None:
+        with suppress(psutil.Error, OSError):
+            return self.scan()
+        return None
+
     def scan(self) -> list[psutil.Process]:
-        """Find, remember and return the tree's living processes."""
+        """Find, remember and return the tree's living processes. Raises OSError if processes cannot be listed."""
         members = []
         others_by_parent = defaultdict(list)
         earliest_s = psutil.Process().create_time()
@@ -183,7 +209,13 @@ class ProcessTree:
 
 def own_ports() -> set[int]:
     """Return the local ports of this process's TCP sockets."""
-    return {each.laddr.port for each in tcp_sockets(psutil.Process()) if each.laddr}
+    return _ports(os.getpid())
+
+
+def _ports(pid: int) -> set[int]:
+    with suppress(psutil.Error, OSError):
+        return {each.laddr.port for each in tcp_sockets(psutil.Process(pid)) if each.laddr}
+    return set()
 
 
 def tcp_sockets(process: psutil.Process) -> list[Any]:
