@@ -99,8 +99,3 @@ class Progress:
         if found := await last_records(self._cluster, self._topic, partition, 1, start=position, end=end):
             self._last_offsets[partition] = found[0].offset
         return not found
-
-
-async def consumed(cluster: ClusterClient, group: str, topic: str, ends: Mapping[int, int]) -> Observation:
-    """Check once whether the group has consumed a topic up to the given end offsets."""
-    return await Progress(cluster, topic).consumed(group, ends)

@@ -98,10 +98,11 @@ def connections(controls: Sequence[Control], *, after: Mark | None = None) -> li
     responses = _call_each(controls, "clients/fetching", after=after)
     if not _is_complete(responses, controls):
         return None
-    return [_connection(**found) for response in responses for found in response]
+    return [parse_connection(**found) for response in responses for found in response]
 
 
-def _connection(positions: list[dict[str, Any]], **fields: Any) -> Connection:
+def parse_connection(positions: list[dict[str, Any]], **fields: Any) -> Connection:
+    """Convert one entry of a `clients/fetching` response."""
     is_current = {(position["topic"], position["partition"]): position["is_current"] for position in positions}
     return Connection(positions=frozenset(is_current), current=frozenset(filter(is_current.get, is_current)), **fields)
 

@@ -62,6 +62,7 @@ ENDPOINTS: Final[Mapping[str, str]] = {
     "reset": "endpoints.state:reset",
     "state/clear": "endpoints.state:clear",
     "state/created": "endpoints.creations:list_created_topics",
+    "state/end-offsets": "endpoints.records:list_end_offsets",
     "state/evict": "endpoints.evictions:evict",
     "state/evicted": "endpoints.evictions:evicted",
     "state/hold": "endpoints.state:hold",

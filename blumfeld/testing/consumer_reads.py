@@ -8,6 +8,7 @@ Only the brokers of a `Cluster` report fetches. Nothing here fails a test if the
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -15,8 +16,8 @@ from typing import TYPE_CHECKING, Final
 
 from blumfeld.client.consumer.consumer import EARLIEST
 from blumfeld.client.errors import ClientError
-from blumfeld.client.groups import Groups
-from blumfeld.control import client_activity
+from blumfeld.control import client_activity, first_fetch
+from blumfeld.control.first_fetch import FIRST_FETCH_S
 from blumfeld.testing.helpers import notices
 
 if TYPE_CHECKING:
@@ -28,7 +29,8 @@ AUTOMATIC_COMMIT_S: Final = 6.0
 """The default `auto.commit.interval.ms` of all clients, and a second for the commit to arrive."""
 BLIND_WAIT_S: Final = 7.0
 """The whole wait for a commit if the time of the fetch is unknown."""
-FIRST_FETCH_S: Final = 1.0
+FIRST_FETCH_ON_LOOP_S: Final = 0.3
+"""The wait blocks a running event loop, so a consumer on that loop misses its heartbeats meanwhile."""
 _START_AT_EARLIEST: Final = (
     'set auto.offset.reset=earliest (auto_offset_reset="earliest" in kafka-python and aiokafka), or call '
     "wait_for_assignment before producing"
@@ -78,39 +80,14 @@ def wait_for_first_fetch(connection: Connection, group: str, limit_s: float = FI
     members = client_activity.connected_members(controls) or {}
     if group not in members:
         return
-    client_ids = set(members[group])
-    lookalikes = [other for other in members if other != group and not client_ids.isdisjoint(members[other])]
     expected: Counter[tuple[str, int]] = Counter()
     with suppress(ClientError):
-        expected = connection.run(_expected_fetchers(connection, group, lookalikes))
-    seen: set[tuple[str, tuple[str, int]]] = set()
-    # A member's waiting fetch from before a rebalance still covers the partitions that another member has now.
-    earlier = client_activity.connections(controls) if len(members[group]) > 1 else None
-    outdated = {(each.id, each.fetches) for each in earlier or ()}
-
-    def has_fetched() -> bool:
-        connections = client_activity.connections(controls)
-        for each in connections or ():
-            if each.client_id in client_ids and (each.id, each.fetches) not in outdated:
-                seen.update((each.id, partition) for partition in each.current.intersection(expected))
-        return connections is None or Counter(partition for _, partition in seen) >= expected
-
+        expected = connection.run(first_fetch.expected_fetchers(connection.client, group, members))
+    with suppress(RuntimeError):  # no event loop runs in this thread
+        asyncio.get_running_loop()
+        limit_s = min(FIRST_FETCH_ON_LOOP_S, limit_s)
+    has_fetched = first_fetch.condition(members[group], expected, lambda: client_activity.connections(controls))
     connection.poll(has_fetched, min(FIRST_FETCH_S, limit_s))
-
-
-async def _expected_fetchers(connection: Connection, group: str, lookalikes: list[str]) -> Counter[tuple[str, int]]:
-    """Count the groups that read each of a group's partitions, among it and the groups with the same client IDs."""
-    groups = Groups(connection.client)
-    topics = (await groups.members(group)).topics
-    others = [(await groups.members(other)).topics for other in lookalikes]
-    return Counter(
-        {
-            (topic.name, partition.partition_index): 1 + sum(topic.name in read for read in others)
-            for topic in (await connection.client.metadata(topics)).topics
-            for partition in topic.partitions
-            if topic.name is not None
-        }
-    )
 
 
 def note_if_never_fetched(connection: Connection, group: str, topic: str, ends: Mapping[int, int]) -> None:

@@ -52,6 +52,7 @@ SUBJECTS = {
     "isolation": Subject(
         sources=(
             "blumfeld/control/endpoints/records.py",
+            "blumfeld/control/first_fetch.py",
             "blumfeld/testing/consumer_reads.py",
             "blumfeld/testing/existing_topic.py",
             "blumfeld/testing/isolation/*.py",

@@ -1,4 +1,4 @@
-"""The `state/remove-records` endpoint, which empties partitions between tests without disturbing their consumers."""
+"""The `state` endpoints that empty partitions between tests without disturbing their consumers."""
 
 from __future__ import annotations
 
@@ -17,6 +17,36 @@ if TYPE_CHECKING:
     from blumfeld.control.node import Node
 
 
+async def list_end_offsets(node: Node) -> list[dict[str, Any]]:
+    """List all topics, with the index, high watermark and log end offset of each partition that this broker leads."""
+    if node.clock_moved is None:  # a controller-only node
+        return []
+    broker = cast("Broker", node.member)
+    return await maybe_await(broker.time_slicer.result_of(_describe_topics(broker)))
+
+
+def _describe_topics(broker: Broker) -> Generator[None, None, list[dict[str, Any]]]:
+    topics = []
+    for topic in list(broker.image.topics.by_id.values()):
+        replicas = broker.replicas.partitions_of_id(topic.id).values()
+        led = [(each.index, each.high_watermark, each.log_end_offset) for each in replicas if each.is_leader]
+        topics.append(
+            {"name": topic.name, "id": uuid_to_text(topic.id), "partitions": len(topic.partitions), "led": led}
+        )
+        yield
+    return topics
+
+
+def removed_offsets(node: Node, topic: str) -> list[int]:
+    """Return the offsets that `state/remove-records` last got for a topic, also if this broker has no replica of it."""
+    found = node.member.image.topics.get(topic)
+    return [] if found is None else node.component(_removals).get(uuid_to_text(found.id), [])
+
+
+def _removals(_: Node) -> dict[str, list[int]]:
+    return {}
+
+
 async def remove_records(node: Node, *, offsets: dict[str, Any]) -> list[str]:
     """Delete the records below the given offsets, and serve a consumer's fetch below them from the log start.
 
@@ -29,6 +59,10 @@ async def remove_records(node: Node, *, offsets: dict[str, Any]) -> list[str]:
     if not all(map(_is_list_of_offsets, offsets.values())):
         raise BadRequest('offsets must have a list of offsets for each topic ID, as in {"TOPIC_ID": [3, 0]}')
     broker = cast("Broker", node.member)
+    removals = node.component(_removals)
+    removals.update(offsets)
+    for deleted in removals.keys() - map(uuid_to_text, broker.image.topics.by_id):
+        del removals[deleted]
     return await maybe_await(broker.time_slicer.result_of(_remove(broker, offsets)))
 
 

@@ -8,15 +8,20 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.client.admin import group_members
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consumer.consumer import LATEST, Consumer
-from blumfeld.client.errors import ClientError
-from blumfeld.client.waiting import Observation
+from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumer
+from blumfeld.client.errors import ClientError, RequestFailed
+from blumfeld.client.groups import Groups
+from blumfeld.client.waiting import Observation, Progress
 from blumfeld.client.waiting import assigned as is_assigned
-from blumfeld.client.waiting import consumed as is_consumed
+from blumfeld.control.client_activity import parse_connection
+from blumfeld.control.endpoints.fetching import list_fetching, track
+from blumfeld.control.endpoints.records import removed_offsets
+from blumfeld.control.first_fetch import FIRST_FETCH_S, condition, expected_fetchers
 from blumfeld.control.node import BadRequest
 from blumfeld.env.environment import Env
 from blumfeld.rpc.node_client import NodeConnectionError
@@ -35,11 +40,32 @@ async def assigned(
     group: str,
     members: int = 1,
     timeout: float = 15.0,  # noqa: ASYNC109  the argument's name in the HTTP API
+    first_fetch: bool = True,
 ) -> None:
-    """Wait until a group is stable and at least `members` members have partitions assigned."""
+    """Wait until a group is stable and `members` members have partitions, and up to a second for their first fetch."""
     async with cluster_client(node, timeout) as cluster:
+        if first_fetch:
+            track(node)
         description = f"group {group} has {members} assigned member(s)"
         await _wait_until(cluster, lambda: is_assigned(cluster, group, members), description, timeout)
+        if first_fetch:
+            with suppress(TimeoutError, ClientError, NodeConnectionError):
+                async with asyncio.timeout(FIRST_FETCH_S):
+                    await _wait_for_first_fetch(node, cluster, group)
+
+
+async def _wait_for_first_fetch(node: Node, cluster: ClusterClient, group: str) -> None:
+    """Wait until a group fetches the partitions that this broker leads."""
+    members: dict[str, list[str]] = {group: []}
+    for name in {group, *(each.group_id for each in await Groups(cluster).listed() if each.group_state != "Empty")}:
+        with suppress(RequestFailed):  # the group has just been deleted
+            members[name] = [member.client_id for member in (await group_members.group(cluster, name)).members]
+    expected = await expected_fetchers(cluster, group, members, leader=node.member.node_id)
+    has_fetched = condition(
+        members[group], expected, lambda: [parse_connection(**each) for each in list_fetching(node)]
+    )
+    while not has_fetched():  # noqa: ASYNC110
+        await asyncio.sleep(POLL_S)
 
 
 async def consumed(
@@ -52,8 +78,12 @@ async def consumed(
     """Wait until a group has committed the current end offsets of a topic."""
     async with cluster_client(node, timeout) as cluster:
         ends = await Consumer(cluster).offsets(topic, None, LATEST)
+        # The group cannot commit removed records. A restored snapshot has them again, and a lower log start.
+        removed = removed_offsets(node, topic)
+        starts = await Consumer(cluster).offsets(topic, None, EARLIEST) if removed else {}
+        firsts = {index: min(offset, starts.get(index, 0)) for index, offset in enumerate(removed)}
         description = f"group {group} has committed the end offsets {ends} of {topic}"
-        await _wait_until(cluster, lambda: is_consumed(cluster, group, topic, ends), description, timeout)
+        await _wait_until(cluster, lambda: Progress(cluster, topic, firsts).consumed(group, ends), description, timeout)
 
 
 @asynccontextmanager

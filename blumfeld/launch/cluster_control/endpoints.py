@@ -4,7 +4,7 @@ Each broker also has its own control port. Most endpoints here forward the reque
 each broker's port. A forwarding endpoint takes the arguments of the broker's endpoint, plus `broker` to select a single
 broker.
 
-Invariant: starts, stops, snapshots, resets and changes of chaos mode run one at a time.
+Invariant: starts, stops, snapshots, resets, removals of records and changes of chaos mode run one at a time.
 """
 
 from __future__ import annotations
@@ -21,8 +21,9 @@ from blumfeld.checks.chaos.chaos import ChaosRun
 from blumfeld.control import routes
 from blumfeld.control.client import Control, ControlError
 from blumfeld.control.evidence.chaos_plan import ChaosPlan
+from blumfeld.control.first_fetch import FIRST_FETCH_S
 from blumfeld.control.node import BadRequest
-from blumfeld.launch.cluster_control import snapshots
+from blumfeld.launch.cluster_control import records, snapshots
 from blumfeld.launch.processes.broker import StartFailed
 
 if TYPE_CHECKING:
@@ -88,6 +89,7 @@ class ClusterEndpoints:
             "chaos": self.show_chaos,
             "chaos/start": self.start_chaos,
             "chaos/stop": self.stop_chaos,
+            "records/remove": self.remove_records,
             "reset": self.reset,
             "snapshots/restore": self.restore,
             "snapshots/save": self.save,
@@ -99,11 +101,12 @@ class ClusterEndpoints:
             **dict.fromkeys(("clients", "faults", "faults/remove", "rebalances", "replicas"), self._collect),
             **dict.fromkeys(("snapshots", "cluster-faults", "cluster-faults/remove"), self._collect),
             **dict.fromkeys(("clock/advance", "clock/resume", "requests/clear", "snapshots/delete"), self._call_all),
-            **dict.fromkeys(("changes", "clock", "node", "wait/assigned", "wait/consumed"), self._call_any),
+            **dict.fromkeys(("changes", "clock", "node", "wait/consumed"), self._call_any),
             **dict.fromkeys(("disk/fail", "disk/full", "isr/hold", "links/cut", "links/delay"), self._call_one),
             "clock/freeze": self._freeze_clock,
             "faults/add": self._add_fault,
             "requests": self._list_requests,
+            "wait/assigned": self._wait_assigned,
         }
 
     def close(self) -> None:
@@ -195,6 +198,10 @@ class ClusterEndpoints:
     def reset(self) -> None:
         """Delete all topics, groups, transactions, dynamic configs and quotas. All brokers must be running."""
         snapshots.reset(self._all_controls())
+
+    def remove_records(self, *, keep: list[str] | None = None) -> None:
+        """Remove all records, except those of compacted, internal and `keep` topics. All brokers must be running."""
+        records.remove(self._all_controls(), keep or [])
 
     def save(self, *, name: str) -> None:
         """Save or overwrite the snapshot `name` in the brokers' memory. All brokers must be running."""
@@ -337,6 +344,26 @@ class ClusterEndpoints:
         if node_id is None and len(self._brokers) > 1:
             raise BadRequest(f"{name} requires the `broker` argument; {self._valid_ids()}")
         return self._call_any(name, node_id, arguments)
+
+    def _wait_assigned(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> None:
+        """Let one broker wait for the assignment, and then each broker for the first fetch of its partitions."""
+        if waits_for_fetch := arguments.get("first_fetch", True):
+            self._try_briefly("clients/track", {})
+        self._call_any(name, node_id, arguments | {"first_fetch": False})
+        if waits_for_fetch:
+            self._try_briefly(name, arguments | {"timeout": FIRST_FETCH_S})
+
+    def _try_briefly(self, name: str, arguments: dict[str, Any]) -> None:
+        """Call an endpoint on all brokers at once. Ignore those that fail, or take longer than `FIRST_FETCH_S`."""
+
+        def call(broker: ManagedBroker) -> None:
+            with suppress(BadRequest, ControlError):
+                control = _control(broker)
+                control.timeout_s = FIRST_FETCH_S
+                control.call(name, **arguments)
+
+        with ThreadPoolExecutor(len(self._brokers)) as threads:
+            list(threads.map(call, self._brokers.values()))
 
     def _freeze_clock(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> Any:
         if arguments.get("time_ms") is None:

@@ -33,7 +33,9 @@ async def test_only_a_leader_deletes_and_no_consumer_skips_its_future_records(
     partition = Mock(topic="orders", topic_id=TOPIC_ID, index=1, log=log, log_start_offset=2)
     partition.is_leader, partition.isolated_offset = is_leader, EARLIER
     broker = Mock(time_slicer=SimpleNamespace(result_of=list), replicas=Mock(all=lambda: [partition]))
-    await remove_records(Mock(member=broker), offsets={uuid_to_text(TOPIC_ID): offsets})
+    broker.image.topics.by_id, removals = [TOPIC_ID], {"a deleted topic": [1]}
+    await remove_records(Mock(member=broker, component=lambda _: removals), offsets={uuid_to_text(TOPIC_ID): offsets})
+    assert removals == {uuid_to_text(TOPIC_ID): offsets}
     assert partition.isolated_offset == isolated_offset
     assert [call.args for call in log.advance_log_start_offset.call_args_list] == [(offsets[-1],)] * is_advanced
     assert broker.replicas.notify_waiters.called == is_advanced

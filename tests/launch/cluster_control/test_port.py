@@ -84,8 +84,9 @@ def test_kill_and_restart(cluster: Cluster, port: Control) -> None:
     assert states(port.call("brokers/kill", broker=1)) == ["stopped", "running", "running"]
     assert not cluster.brokers[1].is_running
     assert port.call("node")["id"] == 2
-    with pytest.raises(ControlError, match="broker 1 is not running"):
-        port.call("reset")
+    for endpoint in "reset", "records/remove":
+        with pytest.raises(ControlError, match="broker 1 is not running"):
+            port.call(endpoint)
     port.call("brokers/kill")
     assert states(port.call("brokers/restart", broker=1)) == ["starting", "stopped", "stopped"]  # it has no quorum
     assert states(port.call("brokers/start")) == ["running"] * 3
