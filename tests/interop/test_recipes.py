@@ -16,11 +16,11 @@ from kafka import KafkaConsumer
 from blumfeld.testing import Cluster
 from tests.cli.shell import blumfeld
 from tests.interop.java import class_path, require_java
-from tests.interop.node import require_kafkajs
+from tests.interop.node import MODULES, require_packages
 
 GUIDES = Path(__file__).parents[2] / "docs" / "guides"
 RECIPES, CONTROL_PORT = GUIDES / "recipes.md", GUIDES / "control-port.md"
-GO = Path(__file__).parent / "go"
+GO, JEST = Path(__file__).parent / "go", Path(__file__).parent / "jest"
 AND_THEN = f"{sys.executable} -m blumfeld consume orders --from-start && {sys.executable} -m blumfeld fault list --json"
 SPRING_POM = """<project>
   <modelVersion>4.0.0</modelVersion>
@@ -52,6 +52,15 @@ def assert_written_once(command: str, directory: Path, printed: str = "", **envi
     output = re.fullmatch(r"two coffees\n(.*)", done.stdout, re.DOTALL)
     assert output, done.stdout + done.stderr
     assert [(fault["api"], fault["times"], fault["done"]) for fault in json.loads(output[1])] == [("PRODUCE", 1, 1)]
+
+
+def run_greeter(runner: str, directory: Path) -> str:
+    """Run the page's command for a test runner with its seed file, and return the output of the passed tests."""
+    write_recipe(RECIPES, "yaml", directory / "seed.yaml")
+    (command,) = re.findall(rf"`(blumfeld run --seed seed.yaml -- {runner} .*?)`", RECIPES.read_text())
+    done = subprocess.run([sys.executable, "-m", *command.split()], cwd=directory, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout + done.stderr
 
 
 def control_port_commands() -> list[str]:
@@ -91,10 +100,12 @@ def test_curl_recipe(tmp_path: Path) -> None:
 
 
 @pytest.mark.interop
+@pytest.mark.full
 def test_javascript_recipe(tmp_path: Path) -> None:
-    modules = require_kafkajs()
-    write_recipe(RECIPES, "javascript", tmp_path / "order.test.js")
-    assert_written_once("node --test", tmp_path, NODE_PATH=str(modules))
+    (tmp_path / "node_modules").symlink_to(require_packages(JEST, MODULES.with_name("blumfeld-jest")))
+    shutil.copy(JEST / "package.json", tmp_path)
+    write_recipe(RECIPES, "javascript", tmp_path / "greeter.test.js")
+    assert "3 passed" in run_greeter("npx", tmp_path)
 
 
 @pytest.mark.java
@@ -111,9 +122,8 @@ def test_go_recipe(tmp_path: Path) -> None:
         pytest.skip("needs Go: no `go` on the path")
     for name in ("go.mod", "go.sum"):
         shutil.copy(GO / name, tmp_path)
-    write_recipe(RECIPES, "go", tmp_path / "order_test.go")
-    subprocess.run(["go", "test", "-c", "-o", "order"], cwd=tmp_path, check=True)
-    assert_written_once("./order", tmp_path)
+    write_recipe(RECIPES, "go", tmp_path / "greeter_test.go")
+    assert re.search(r"^ok .*\ds$", run_greeter("go", tmp_path), re.MULTILINE)
 
 
 @pytest.mark.java
@@ -121,14 +131,11 @@ def test_go_recipe(tmp_path: Path) -> None:
 def test_spring_boot_recipe(tmp_path: Path) -> None:
     if shutil.which("mvn") is None:
         pytest.skip("needs Maven: no `mvn` on the path")
-    write_recipe(RECIPES, "java", tmp_path / "src/test/java/shop/OrderTest.java")
+    write_recipe(RECIPES, "java", tmp_path / "src/test/java/shop/GreeterTest.java")
     write_recipe(RECIPES, "properties", tmp_path / "src/main/resources/application.properties")
     (tmp_path / "src/test/java/shop/Shop.java").write_text(SPRING_APPLICATION)
     (tmp_path / "pom.xml").write_text(SPRING_POM)
-    command = [sys.executable, "-m", "blumfeld", "run", "--", "mvn", "--batch-mode", "test"]
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0" in done.stdout
+    assert "Tests run: 3, Failures: 0, Errors: 0, Skipped: 0" in run_greeter("mvn", tmp_path)
 
 
 NAMED_GO_TEST = """package shop
