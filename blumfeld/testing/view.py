@@ -16,8 +16,8 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.client.consumer.consumer import has_append_time
-from blumfeld.env.unpatched import wall_time
 from blumfeld.testing.helpers import notices
+from blumfeld.testing.helpers.owners import now_ms, owners
 
 if TYPE_CHECKING:
     from blumfeld.client.consumer.consumer import Consumed
@@ -32,10 +32,6 @@ _VISIBLE: Final = (
     "it read the record at {}, which was made during an earlier test and delivered after the cleanup, so an assertion "
     "can pass by mistake. Flush the producer at the end of each test, or set kafka_isolation = records."
 )
-
-
-def _now_ms() -> int:
-    return int(wall_time() * 1000)
 
 
 class TopicKey(NamedTuple):
@@ -64,37 +60,26 @@ class View:
         self.late: dict[str, Consumed] = {}
         self._earlier_tests_ms: list[tuple[int, int]] = []
         self._began_ms: int | None = None
-        self._running_since_ms: int | None = None
+        self._accepted_ms = 0
+        """No timestamp up to this one is late."""
         self._own_timestamps: set[int] = set()
         self._is_clock_behind = False
 
     def begin_test(self) -> None:
         """Start the current test's period, unless it has started."""
         if self._began_ms is None:
-            self._began_ms = self._running_since_ms = _now_ms()
-
-    def pause(self) -> None:
-        """Leave the time until `resume` out of the test, because the records of that time outlive it."""
-        if self._running_since_ms is not None:
-            self._earlier_tests_ms.append((self._running_since_ms, _now_ms() - 1))
-            self._running_since_ms = None
-
-    def resume(self) -> None:
-        """Continue the current test's period, if there is one."""
-        if self._began_ms is not None and self._running_since_ms is None:
-            self._running_since_ms = _now_ms() + 1
+            self._began_ms = now_ms()
 
     def accept_earlier_timestamps(self) -> None:
         """Regard no timestamp up to now as late, because a snapshot or a seed has brought back lasting records."""
-        self.pause()
         self._earlier_tests_ms.clear()
-        self.resume()
+        self._accepted_ms = now_ms()
 
     def end_test(self) -> None:
-        """Make the current test an earlier one."""
-        if self._running_since_ms is not None:
-            self._earlier_tests_ms.append((self._running_since_ms, _now_ms()))
-        self._began_ms, self._running_since_ms, self._is_clock_behind = None, None, False
+        """Make the current test an earlier one, without the time of shared fixtures, whose records outlive it."""
+        if self._began_ms is not None:
+            self._earlier_tests_ms += owners.test_periods_ms(max(self._began_ms, self._accepted_ms + 1), margin_ms=1)
+        self._began_ms, self._is_clock_behind = None, False
         self._own_timestamps, self.old_topics, self.late = set(), set(), {}
 
     def first_offsets(self, name: str, topic_id: bytes) -> Mapping[int, int]:
@@ -107,7 +92,7 @@ class View:
 
     def on_transaction(self, abort: Callable[[], None]) -> None:
         """Note a transaction of the test kit. If a test leaves it open, it would block read_committed consumers."""
-        if self.hides and self._running_since_ms is not None:
+        if self.hides and self._began_ms is not None and not owners.is_in_fixture:
             self.aborts.append(abort)
 
     def without_late(self, records: list[Consumed]) -> list[Consumed]:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import secrets
 
+from blumfeld.testing.helpers.owners import owners
+
 collectors: dict[object, set[str]] = {}
-"""The sets to which each new name is added, by their owner."""
+"""The sets to which each name that a test generates is added, by their reader."""
 
 
 def unique_name(prefix: str = "t") -> str:
@@ -18,6 +20,7 @@ def unique_name(prefix: str = "t") -> str:
         The prefix, a hyphen and 12 random hexadecimal digits.
     """
     name = f"{prefix}-{secrets.token_hex(6)}"
-    for names in list(collectors.values()):
-        names.add(name)
+    if not owners.is_in_fixture:
+        for names in list(collectors.values()):
+            names.add(name)
     return name

@@ -59,19 +59,17 @@ class Isolation:
             if name == TOPICS or name in modes:  # `reset` builds on `topics`
                 mode.share()
 
-    def begin_lasting(self, owner: object) -> None:
-        """Let what is created from now until `end_lasting` outlive the tests. Such periods can be nested."""
-        self.state.view.pause()
-        self._cleanup.begin_lasting(owner)
+    def begin_lasting(self) -> None:
+        """Let what the current owner, a shared fixture, creates until `end_lasting` outlive the tests."""
+        self._cleanup.begin_lasting()
         if self._records.is_shared and self.state.is_serving:
-            self._records.begin_lasting(owner)
+            self._records.begin_lasting()
 
-    def end_lasting(self, owner: object) -> None:
+    def end_lasting(self) -> None:
         """End the period of `begin_lasting`. Without that call, it is the time since `share`."""
-        self._cleanup.end_lasting(owner)
+        self._cleanup.end_lasting()
         if self._records.is_shared:
-            self._records.end_lasting(owner)
-        self.state.view.resume()
+            self._records.end_lasting()
 
     def release(self, owner: object) -> None:
         """Stop warning about the loss of the topics that were kept for an owner."""

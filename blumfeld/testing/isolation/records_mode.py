@@ -21,6 +21,7 @@ from blumfeld.control import client_activity
 from blumfeld.control.client import ControlError
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.testing.helpers import names, notices
+from blumfeld.testing.helpers.owners import owners
 from blumfeld.testing.isolation.end_offsets import read_end_offsets
 from blumfeld.testing.isolation.mode import Circumstances, IsolationFailed, Mode
 
@@ -66,8 +67,6 @@ class RecordsMode(Mode):
         """The view's start for each partition and end offset at which the partition had only seeded records."""
         self._lost_seeds: set[TopicKey] = set()
         self._live_clients: list[str] = []
-        self._names_before: dict[object, set[str]] = {}
-        """For each unfinished period of `begin_lasting`, the names that the test had generated before it."""
 
     def share(self) -> None:
         self.is_shared = self.view.hides = True
@@ -123,16 +122,14 @@ class RecordsMode(Mode):
                 names.collectors[self] = outer_names
                 self.begin_test()
 
-    def begin_lasting(self, owner: object) -> None:
-        """Let the records and generated topics from now until `end_lasting` outlive the tests."""
-        if not self._names_before:
+    def begin_lasting(self) -> None:
+        """Let the records from now until `end_lasting` outlive the tests."""
+        if not owners.is_in_nested_fixture:
             with suppress(IsolationFailed):  # the next `prepare` reports that
                 self._written |= self._find_changes()
-        self._names_before[owner] = set(names.collectors.get(self, ()))
 
-    def end_lasting(self, owner: object) -> None:
+    def end_lasting(self) -> None:
         """End the period of `begin_lasting`. Without that call, it is the time since `share`."""
-        names.collectors.get(self, set()).intersection_update(self._names_before.pop(owner, ()))
         with suppress(IsolationFailed):
             self.keep_records()
 
@@ -164,7 +161,7 @@ class RecordsMode(Mode):
                 self._lost_seeds.discard(key)
             elif end == 0:
                 self._seeded.discard((key, partition))
-            elif self._names_before:
+            elif owners.is_in_fixture:
                 self._keep({(key, partition)})
             else:
                 self._written.add((key, partition))

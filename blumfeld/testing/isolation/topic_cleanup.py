@@ -11,6 +11,7 @@ from contextlib import contextmanager, nullcontext, suppress
 from typing import TYPE_CHECKING
 
 from blumfeld.env.unpatched import real_files
+from blumfeld.testing.helpers.owners import owners
 from blumfeld.testing.isolation import leaked_state
 from blumfeld.testing.isolation.baseline import Baseline
 from blumfeld.testing.kafka import Kafka, connection_of
@@ -90,13 +91,15 @@ class TopicCleanup:
             with suppress(Exception):  # a test's mocks can raise anything
                 self._fixture_topics = set(kafka.topics()) - earlier.topics
 
-    def begin_lasting(self, owner: object) -> None:
+    def begin_lasting(self) -> None:
         """Let what is created from now until `end_lasting` outlive the tests. Such periods can be nested."""
         state = self._read_state()
-        self._states_before[owner] = state, leaked_state.end_offsets(self._serving()) if state and state.topics else {}
+        ends = leaked_state.end_offsets(self._serving()) if state and state.topics else {}
+        self._states_before[owners.current] = state, ends
 
-    def end_lasting(self, owner: object) -> None:
+    def end_lasting(self) -> None:
         """End the period of `begin_lasting`. Without that call, it is the time since `share`."""
+        owner = owners.current
         before, ends_before = self._states_before.pop(owner, (None, {}))
         if after := self._read_state():
             self._lasting_topics[owner] = after.topics.difference(before.topics if before else self._initial_offsets)

@@ -19,7 +19,8 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import pytest
 
-from blumfeld.env.unpatched import real_files, wall_time
+from blumfeld.env.unpatched import real_files
+from blumfeld.testing.helpers.owners import now_ms, owners
 from blumfeld.testing.isolation import MODES, RECORDS, TOPICS
 from blumfeld.testing.isolation.mode import Circumstances, IsolationFailed, Mode
 from blumfeld.testing.pytest_support import marks, mocks, options, short_names
@@ -51,20 +52,16 @@ class _Test:
         self.is_prepared = False
         """Whether the test is known to use the shared clusters."""
         self.mode: object = TOPICS
-        self.has_begun = False
-        self.owned_since_ms: int | None = None
-        self.owned_periods_ms: list[tuple[int, int]] = []
+        self.began_ms: int | None = None
+        """The time of its first function-scoped fixture, or else of its call."""
         self.kafka: Kafka | None = None
         """The value of the `kafka` fixture, if it is connected to a shared cluster."""
         self.external: Callable[[], object] | None = None
         """The cleanup of an external cluster."""
 
-    def set_owner(self, *, is_test: bool) -> None:
-        """Note whether the test owns what is created from now on."""
-        now_ms = int(wall_time() * 1000)
-        if self.owned_since_ms is not None:
-            self.owned_periods_ms.append((self.owned_since_ms, now_ms))
-        self.owned_since_ms = now_ms if is_test else None
+    def owned_periods_ms(self) -> list[tuple[int, int]] | None:
+        """Return the periods in which the test has owned what was created, or None if it has not begun."""
+        return None if self.began_ms is None else owners.test_periods_ms(self.began_ms)
 
 
 class SharedClusters:
@@ -162,8 +159,7 @@ class SharedClusters:
         if test.mode not in MODES:
             pytest.fail(f"isolation: expected 'topics', 'reset' or 'records', got {test.mode!r}", pytrace=False)
         unclaimed_ms = self._take_unclaimed_periods()
-        test.set_owner(is_test=test.owned_since_ms is not None)  # ends the current period
-        owned_ms = test.owned_periods_ms if test.has_begun else None
+        owned_ms = test.owned_periods_ms()
         own = self._clusters.get(marks.cluster_key(marks.cluster_arguments(item)))
         for shared in self._clusters_of(item):
             circumstances = Circumstances(
@@ -206,35 +202,30 @@ class SharedClusters:
         self._begin(item)
 
     def _begin(self, item: pytest.Item) -> None:
-        if not self._test.has_begun:
-            self._test.has_begun = True
-            self._test.set_owner(is_test=True)
+        if self._test.began_ms is None:
+            self._test.began_ms = now_ms()
             item.addfinalizer(partial(self._clean_up, item))  # the first finalizer runs last
         for mode in self._modes_of(item) if self._test.is_prepared else ():
             mode.begin_test()
 
     @contextmanager
     def _wider_fixture(self, request: pytest.FixtureRequest) -> Iterator[None]:
-        test, was_owner = self._test, self._test.owned_since_ms is not None
+        test = self._test
         earlier = set(self._clusters.values())
-        test.set_owner(is_test=False)
         for shared in earlier if test.is_prepared else ():
-            shared.begin_lasting(request)
+            shared.begin_lasting()
         external = self._external if test.is_prepared else None
         if external:
-            external.view.pause()
-            external.begin_lasting(request)
+            external.begin_lasting()
         yield
         if external:
-            external.end_lasting(request)
-            external.view.resume()
+            external.end_lasting()
         for shared in self._clusters.values():
             if test.is_prepared or shared not in earlier:
-                shared.end_lasting(request)
-                request.addfinalizer(partial(shared.release, request))
-                if test.is_prepared and was_owner:
+                shared.end_lasting()
+                request.addfinalizer(partial(shared.release, owners.current))
+                if test.is_prepared and test.began_ms is not None and not owners.is_in_nested_fixture:
                     self._mode(shared).begin_test()  # the fixture may have started the cluster
-        test.set_owner(is_test=was_owner)
 
     def _note_broker(self, fixturedef: Any, request: pytest.FixtureRequest, outcome: Any) -> None:
         is_alias = getattr(fixturedef.func, "__module__", None) == short_names.__name__
@@ -320,8 +311,7 @@ class SharedClusters:
             modes[self._external] = False
         test, self._test = self._test, _Test()
         if self._early and not test.is_prepared:
-            test.set_owner(is_test=False)
-            self._unclaimed.append((item.nodeid, test.owned_periods_ms))
+            self._unclaimed.append((item.nodeid, test.owned_periods_ms() or []))
         if nextitem is None:
             self._take_unclaimed_periods()
         for mode, is_open_to_all in modes.items() if test.is_prepared else ():

@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Mapping
+from collections.abc import Generator
+from contextlib import ExitStack
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
 from blumfeld.testing.helpers import notices
+from blumfeld.testing.helpers.owners import Kind, Owner, Settings, owners
 from blumfeld.testing.pytest_support import mocks, options
 from blumfeld.testing.pytest_support.shared_broker import BUILTIN, SHARED_BROKER
 from blumfeld.testing.services import sharing
-from blumfeld.testing.services.owners import Owner, frameworks, owners
 
 if TYPE_CHECKING:
-    from blumfeld.testing.registry import SchemaRegistry
+    from blumfeld.testing.services.program import Program
 
 OUTPUT_SECTION: Final = "Kafka services"
 
@@ -27,9 +28,11 @@ class Services:
         self._config = config
         self._item: pytest.Item | None = None
         self._test: Owner | None = None
-        self._failed_earlier: list[sharing.Shared] = []
-        frameworks.append(self)
-        config.add_cleanup(partial(frameworks.remove, self))
+        self._failed_earlier: list[Program] = []
+        self._test_end, run_end = ExitStack(), ExitStack()
+        settings = Settings(config.stash[SHARED_BROKER].variables_for, self._skip_if_external)
+        run_end.enter_context(owners.running(Owner(Kind.RUN, settings)))
+        config.add_cleanup(run_end.close)
         notices.absence_observers.append(self._on_absence)
         config.add_cleanup(partial(notices.absence_observers.remove, self._on_absence))
 
@@ -37,10 +40,7 @@ class Services:
         for program in sharing.used_programs():
             program.note_if_quit()
 
-    def variables(self, bootstrap_servers: str, registry: SchemaRegistry | None) -> Mapping[str, str]:
-        return self._config.stash[SHARED_BROKER].variables_for(bootstrap_servers, registry)
-
-    def skip_if_external(self) -> None:
+    def _skip_if_external(self) -> None:
         __tracebackhide__ = True
         if self._config.option.blumfeld != BUILTIN:
             reason = "run(reads=...) observes its brokers, so it cannot use the external cluster given by --kafka"
@@ -48,25 +48,25 @@ class Services:
 
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         self._end_test()
-        self._item, self._test = item, Owner(is_test=True, add_finalizer=item.addfinalizer)
-        owners.append(self._test)
+        self._item, self._test = item, Owner(Kind.TEST, add_finalizer=item.addfinalizer)
+        self._test_end.callback(sharing.end_owner, self._test)
+        self._test_end.enter_context(owners.running(self._test))
         for program in sharing.programs:
             program.begin_report()
         self._failed_earlier = sharing.begin_test()
 
-    @pytest.hookimpl(hookwrapper=True)
+    @pytest.hookimpl(hookwrapper=True, tryfirst=True)
     def pytest_fixture_setup(self, fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any, None]:
         """Make a fixture with a wider scope the owner of the programs that it starts."""
         if isinstance(request.node, pytest.Item):
             yield
             return
-        owner = Owner(is_test=False, add_finalizer=request.addfinalizer)
+        owner = Owner(Kind.FIXTURE, add_finalizer=request.addfinalizer)
         if fixturedef.argname in getattr(self._item, "fixturenames", ()):  # otherwise any test may be about to ask
             owner.is_used = partial(self._is_requested, fixturedef.argname)
         request.addfinalizer(partial(sharing.end_owner, owner))  # the first finalizer runs last
-        owners.append(owner)
-        yield
-        owners.remove(owner)
+        with owners.running(owner):
+            yield
         if self._test:
             self._test.reports += owner.reports
 
@@ -94,10 +94,8 @@ class Services:
         self._end_test()  # Ctrl-C skips the teardown hook
 
     def _end_test(self) -> None:
-        test, self._test = self._test, None
-        if test:
-            owners.remove(test)
-            sharing.end_owner(test)
+        self._test = None
+        self._test_end.close()
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_makereport(self) -> Generator[None, Any, None]:

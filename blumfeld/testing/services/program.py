@@ -17,10 +17,10 @@ from typing import Final
 from blumfeld.control import client_activity
 from blumfeld.env.unpatched import real_files
 from blumfeld.testing.helpers.notices import note
+from blumfeld.testing.helpers.owners import owners
 from blumfeld.testing.helpers.polling import blocked_loop_hint, poll
 from blumfeld.testing.services.command import Command
 from blumfeld.testing.services.output import Output
-from blumfeld.testing.services.owners import current_owner, frameworks, is_in_test
 from blumfeld.testing.services.reading import Reading
 from blumfeld.testing.services.sharing import programs
 from blumfeld.testing.services.target import Target
@@ -46,7 +46,7 @@ class Program:
     """All starts of one command.
 
     Attributes:
-        owner: The test or fixture that called `run`, if any.
+        owner: The owner whose code called `run`.
         is_closed: Whether its user is done with the program, so that it is never restarted.
         is_in_block: Whether a `with` block holds the program.
         failure: The description of an unexpected exit of the latest start.
@@ -58,7 +58,7 @@ class Program:
         self.target = target
         self.bootstrap_servers = target.bootstrap_servers
         self.cluster = target.cluster
-        self.owner = current_owner()
+        self.owner = owners.current
         self.output = Output()
         self.is_closed = self.is_in_block = self.is_reported = False
         self.failure: str | None = None
@@ -80,8 +80,7 @@ class Program:
         if self.is_running():
             raise RuntimeError(f"{self.command.name} is still running: call stop() or kill() before start()")
         if self.command.reads and self.cluster is None:
-            if frameworks:
-                frameworks[-1].skip_if_external()
+            owners.current.settings.skip_if_external()
             raise RuntimeError(
                 f"reads: cannot observe the brokers at {self.bootstrap_servers}, because they are external to "
                 "this test: remove the argument, or call run() on a Cluster"
@@ -214,7 +213,7 @@ class Program:
     def stop(self, timeout_s: float | None = STOP_TIMEOUT_S) -> int:
         """End the program, and return its exit code. Outside a test and a `with` block, that is for good."""
         self._end(timeout_s)
-        if not is_in_test() and not self.is_in_block:
+        if not owners.is_in_test and not self.is_in_block:
             self.close()
         return self._exit_code
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Self
 
 from blumfeld.testing.helpers import arguments
+from blumfeld.testing.helpers.owners import Kind
 from blumfeld.testing.services.command import Path, Variables, Words, parse_command
 from blumfeld.testing.services.program import STOP_TIMEOUT_S, Program
 
@@ -27,7 +28,7 @@ def run(
     """Start a program. With `ends_with_owner`, it is stopped at the end of the current test or fixture."""
     __tracebackhide__ = True
     program = Program(parse_command(command, reads, env, cwd), target, timeout_s)
-    if program.owner is not None:
+    if program.owner.kind is not Kind.RUN:
         program.owner.reports.append(program.report)
         if ends_with_owner:
             program.owner.call_at_end(program.close)

@@ -7,41 +7,22 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
-from blumfeld.testing.services.owners import Owner, current_owner, is_in_test, owners
+from blumfeld.testing.helpers.owners import Kind, Owner, owners
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster_state import ClusterState
+    from blumfeld.testing.services.program import Program  # importing it would slow down every pytest run
 
-
-class Shared(Protocol):
-    """The part of `Program` that this module uses. Importing that class would slow down every pytest run."""
-
-    owner: Owner | None
-    bootstrap_servers: str
-    cluster: ClusterState | None
-
-    def is_running(self) -> bool: ...
-    def has_failed(self) -> bool: ...
-    def check(self) -> None: ...
-    def note_if_quit(self) -> None: ...
-    def resume_reading(self) -> None: ...
-    def stop(self) -> int: ...
-    def discard(self) -> None: ...
-    def begin_report(self) -> None: ...
-    def report(self) -> list[str]: ...
-    def local_ports(self) -> set[int]: ...
-
-
-programs: Final[list[Shared]] = []
+programs: Final[list[Program]] = []
 """The programs that run, that may be restarted, or whose failure still concerns a test."""
 
 
-def used_programs(bootstrap_servers: str | None = None) -> list[Shared]:
+def used_programs(bootstrap_servers: str | None = None) -> list[Program]:
     """Return the programs that the current test uses, of one cluster or of all."""
     found = [each for each in programs if bootstrap_servers in (None, each.bootstrap_servers)]
-    return [each for each in found if each.owner is None or each.owner.has_ended or each.owner.is_used()]
+    return [each for each in found if each.owner.has_ended or each.owner.is_used()]
 
 
 def check_programs(bootstrap_servers: str) -> None:
@@ -51,10 +32,10 @@ def check_programs(bootstrap_servers: str) -> None:
         program.check()
 
 
-def begin_test(bootstrap_servers: str | None = None) -> list[Shared]:
+def begin_test(bootstrap_servers: str | None = None) -> list[Program]:
     """Make the shared programs read their topics again, and return those that have failed."""
     for program in used_programs(bootstrap_servers):
-        if not (program.owner and program.owner.has_ended):
+        if not program.owner.has_ended:
             program.resume_reading()
     return [program for program in used_programs(bootstrap_servers) if program.has_failed()]
 
@@ -67,7 +48,7 @@ def end_owner(owner: Owner) -> None:
     owner.has_ended = True
     owner.cleanup.close()
     for program in programs:
-        if program.owner and program.owner.has_ended and not program.is_running():
+        if program.owner.has_ended and not program.is_running():
             program.discard()
 
 
@@ -76,7 +57,7 @@ def stop_programs(cluster: ClusterState) -> None:
     with ExitStack() as stack:
         for program in programs:
             if program.cluster is cluster:
-                is_shared = is_in_test() and program.owner is not current_owner()
+                is_shared = owners.is_in_test and program.owner is not owners.current
                 stack.callback(program.stop if is_shared else program.discard)
 
 
@@ -90,7 +71,6 @@ def isolated_block(
     """
     with isolate(), ExitStack() as stack:
         begin_test(get_servers())
-        owners.append(owner := Owner(is_test=True))
-        stack.callback(owners.remove, owner)
+        owner = stack.enter_context(owners.running(Owner(Kind.TEST)))
         stack.callback(end_owner, owner)
         yield

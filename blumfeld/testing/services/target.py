@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from blumfeld.testing.services.owners import frameworks
+from blumfeld.testing.helpers.owners import owners
 
 if TYPE_CHECKING:
     from blumfeld.control.client import Control
@@ -55,8 +55,7 @@ class Target:
             variables |= {"BLUMFELD_CLUSTER_CONTROL": ready.cluster_control} if ready.cluster_control else {}
         if registry := self.get_registry():
             variables = with_registry(variables, registry.url, registry.user_info or "")
-        if frameworks:
-            variables |= frameworks[-1].variables(self.bootstrap_servers, registry)
+        variables |= owners.current.settings.variables(self.bootstrap_servers, registry)
         variables["PATH"] = _with_scripts(variables.get("PATH", os.defpath))
         variables |= install_client_tools(os.path.join(directory, "bin"), variables)
         return {name: value for name, value in (variables | command.variables).items() if value is not None}

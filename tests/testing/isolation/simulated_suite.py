@@ -20,6 +20,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.testing import Kafka
 from blumfeld.testing.helpers import names, notices
+from blumfeld.testing.helpers.owners import Kind, Owner, owners
 from blumfeld.testing.isolation import MODES, RECORDS
 from blumfeld.testing.isolation.cluster_isolation import Isolation
 from blumfeld.testing.isolation.mode import Circumstances
@@ -28,6 +29,7 @@ from blumfeld.testing.restarts import RecordLoss
 from tests.helpers.simulated_broker import SimulatedBroker
 from tests.helpers.simulated_kafka import SimulatedKafka
 from tests.helpers.tracked_cluster import JOIN, SimulatedControl, tracked_cluster
+from tests.testing.fresh_owners import use_fresh_owners
 
 STEP_S = 0.01
 """The simulated time between two steps, so that no two of them share a millisecond."""
@@ -43,8 +45,8 @@ def simulated_suite(brokers=1):
         # Nothing here reads the event log, and changing the log levels at every request is slow.
         patch.setattr("blumfeld.testing.simulation.universe.capture_logs", lambda *_: nullcontext())
         suite = Suite(stack.enter_context(tracked_cluster(brokers)))
-        for module in ("view", "kafka"):
-            patch.setattr(f"blumfeld.testing.{module}.wall_time", lambda: suite.now_ms() / 1000)
+        patch.setattr("blumfeld.testing.kafka.wall_time", lambda: suite.now_ms() / 1000)
+        use_fresh_owners(patch, lambda: suite.now_ms() / 1000)
         patch.setattr(notices, "note_takers", [lambda text, key: suite.notes.append((key, text))])
         patch.setattr("blumfeld.control.endpoints.evictions.CLASSIC_WAIT_S", NOTIFICATION_WAIT_S)
         patch.setattr(names, "collectors", {})
@@ -164,12 +166,12 @@ class Suite:
     @contextmanager
     def wider_fixture(self):
         """Run the block as the setup of a fixture that outlives the tests, and yield the owner of its topics."""
-        owner = object()
-        self.isolation.begin_lasting(owner)
-        self.world.pause(STEP_S)
-        yield owner
-        self.world.pause(STEP_S)
-        self.isolation.end_lasting(owner)
+        with owners.running(Owner(Kind.FIXTURE)) as owner:
+            self.isolation.begin_lasting()
+            self.world.pause(STEP_S)
+            yield owner
+            self.world.pause(STEP_S)
+            self.isolation.end_lasting()
 
     @contextmanager
     def period(self):

@@ -251,7 +251,7 @@ def test_a_restart_warns_only_about_the_existing_topics_of_active_wider_fixtures
 def test_the_topics_of_a_fixture_that_has_started_the_cluster_are_those_since_it_was_shared(suite):
     suite.isolation.share(MODES)
     suite.raw.topic("stock")
-    suite.isolation.end_lasting("fixture")
+    suite.isolation.end_lasting()
     suite.stop()
     with pytest.warns(AssertionWarning, match=r"deleted the records of stock\. "):
         suite.isolation.start_brokers()

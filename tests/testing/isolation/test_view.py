@@ -1,5 +1,6 @@
 """Tests the periods of a `View` to the millisecond, without a cluster."""
 
+from contextlib import ExitStack
 from types import SimpleNamespace
 
 import pytest
@@ -7,7 +8,9 @@ import pytest
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.testing import view as view_module
 from blumfeld.testing.helpers import notices
+from blumfeld.testing.helpers.owners import Kind, Owner, owners
 from blumfeld.testing.view import TopicKey, View
+from tests.testing.fresh_owners import use_fresh_owners
 
 BASE_MS = 1_700_000_000_100
 TIMES = range(100)
@@ -18,7 +21,7 @@ TIMES = range(100)
 def clocks(monkeypatch):
     """The real time, and the value of a mocked `time.time` if it is not None."""
     clocks = SimpleNamespace(real=0, mocked=None)
-    monkeypatch.setattr(view_module, "wall_time", lambda: seconds(clocks.real))
+    use_fresh_owners(monkeypatch, lambda: seconds(clocks.real))
     monkeypatch.setattr(view_module, "time", SimpleNamespace(time=lambda: clocks.mocked or seconds(clocks.real)))
     return clocks
 
@@ -35,13 +38,18 @@ def seconds(time):
 
 
 def view_after(clocks, steps, view=None):
-    """Run steps such as `begin_test@10`, each at its time."""
+    """Run steps such as `begin_test@10`, each at its time. Shared fixtures run from `pause` to `resume`."""
     view = view or View()
     view.hides = True
-    for step in steps.split():
-        name, _, time = step.partition("@")
-        clocks.real = int(time)
-        getattr(view, name)()
+    with ExitStack() as fixtures:
+        actions = {
+            "pause": lambda: fixtures.enter_context(owners.running(Owner(Kind.FIXTURE))),
+            "resume": fixtures.close,
+        }
+        for step in steps.split():
+            name, _, time = step.partition("@")
+            clocks.real = int(time)
+            (actions.get(name) or getattr(view, name))()
     return view
 
 

@@ -1,0 +1,128 @@
+"""The stack that says whose code is running: that of a test, of a fixture that several tests share, or of neither.
+
+The innermost owner gets the programs, topics and records that are created. The pytest plugin imports this in every run.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import Any, Final
+
+from blumfeld.env.unpatched import wall_time
+
+
+def now_ms() -> int:
+    """Return the real time in Unix milliseconds."""
+    return int(wall_time() * 1000)
+
+
+class Kind(Enum):
+    """What an owner is."""
+
+    RUN = auto()
+    """The process, or a pytest run in it."""
+    FIXTURE = auto()
+    """A fixture that several tests share. It is on the stack only during its setup."""
+    TEST = auto()
+    """A test with its function-scoped fixtures, or a block of `Cluster.isolated`."""
+
+
+@dataclass(frozen=True)
+class Settings:
+    """The settings that an owner inherits from the enclosing one.
+
+    Attributes:
+        variables: Returns the variables of `blumfeld_env` for a cluster's address and its `SchemaRegistry`.
+        skip_if_external: Skips the current test if the run uses an external cluster.
+    """
+
+    variables: Callable[[str, Any], Mapping[str, str]] = lambda servers, registry: {}
+    skip_if_external: Callable[[], None] = lambda: None
+
+
+@dataclass(eq=False)
+class Owner:
+    """One entry of the stack.
+
+    Attributes:
+        add_finalizer: Schedules a call for the teardown, before the cluster is cleaned up.
+        is_used: Returns whether the current test uses the owner's programs.
+    """
+
+    kind: Kind
+    settings: Settings = field(default_factory=lambda: owners.current.settings)
+    add_finalizer: Callable[[Callable[[], object]], object] | None = None
+    is_used: Callable[[], bool] = lambda: True
+    has_ended: bool = False
+    reports: list[Callable[[], list[str]]] = field(default_factory=list)
+    cleanup: ExitStack = field(default_factory=ExitStack)
+
+    def call_at_end(self, call: Callable[[], object]) -> None:
+        """Schedule a call, which must be safe to repeat."""
+        self.cleanup.callback(call)
+        if self.add_finalizer:
+            self.add_finalizer(call)
+
+
+class OwnerStack:
+    """The owners whose code is running, innermost last."""
+
+    def __init__(self) -> None:
+        self._stack = [Owner(Kind.RUN, Settings())]
+        self._switches_ms: list[int] = []
+        """The times at which `is_in_fixture` became true and false, alternately."""
+
+    @property
+    def current(self) -> Owner:
+        """The owner of what is created now."""
+        return self._stack[-1]
+
+    @property
+    def is_in_test(self) -> bool:
+        """Whether the running code belongs to one test."""
+        return self.current.kind is Kind.TEST
+
+    @property
+    def is_in_fixture(self) -> bool:
+        """Whether the running code sets up a fixture that outlives the current test."""
+        return self.current.kind is Kind.FIXTURE
+
+    @property
+    def is_in_nested_fixture(self) -> bool:
+        """Whether the setup of another such fixture has requested that fixture."""
+        return self.is_in_fixture and self._stack[-2].kind is Kind.FIXTURE
+
+    @contextmanager
+    def running(self, owner: Owner) -> Iterator[Owner]:
+        """Put an owner on the stack during a block."""
+        self._change(self._stack.append, owner)
+        try:
+            yield owner
+        finally:
+            self._change(self._stack.remove, owner)  # the blocks of several threads can overlap
+
+    def _change(self, change: Callable[[Owner], None], owner: Owner) -> None:
+        was_in_fixture = self.is_in_fixture
+        change(owner)
+        if self.is_in_fixture != was_in_fixture:
+            self._switches_ms.append(now_ms())
+
+    def test_periods_ms(self, since_ms: int, margin_ms: int = 0) -> list[tuple[int, int]]:
+        """Return the periods from a time until now, without the setup of shared fixtures and a margin around it."""
+        periods = []
+        first = bisect_left(self._switches_ms, since_ms)
+        start_ms = None if first % 2 else since_ms
+        for switch_ms in self._switches_ms[first:]:
+            if start_ms is None:
+                start_ms = switch_ms + margin_ms
+            else:
+                periods.append((start_ms, switch_ms - margin_ms))
+                start_ms = None
+        return periods if start_ms is None else [*periods, (start_ms, now_ms())]
+
+
+owners: Final[OwnerStack] = OwnerStack()
