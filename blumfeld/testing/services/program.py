@@ -20,6 +20,7 @@ from blumfeld.testing.helpers.notices import note
 from blumfeld.testing.helpers.owners import owners
 from blumfeld.testing.helpers.polling import blocked_loop_hint, poll
 from blumfeld.testing.services.command import Command
+from blumfeld.testing.services.lifecycle import ALIVE, FAILURES, TRANSITIONS, UNRAISED, Event, State
 from blumfeld.testing.services.output import Output
 from blumfeld.testing.services.reading import Reading
 from blumfeld.testing.services.sharing import programs
@@ -47,10 +48,7 @@ class Program:
 
     Attributes:
         owner: The owner whose code called `run`.
-        is_closed: Whether its user is done with the program, so that it is never restarted.
-        is_in_block: Whether a `with` block holds the program.
-        failure: The description of an unexpected exit of the latest start.
-        is_reported: Whether `failure` has been raised.
+        failure: In the states of `FAILURES`, the description of the failure.
     """
 
     def __init__(self, command: Command, target: Target, timeout_s: float) -> None:
@@ -60,17 +58,24 @@ class Program:
         self.cluster = target.cluster
         self.owner = owners.current
         self.output = Output()
-        self.is_closed = self.is_in_block = self.is_reported = False
-        self.failure: str | None = None
+        self.state = State.STOPPED
+        self.failure = ""
         self._timeout_s = timeout_s
         self._tree: ProcessTree | None = None
         """The processes of the latest start, until their end has been noticed."""
         self._cleanup = ExitStack()
         self._exit_code = 0
-        self._is_exit_expected = self._has_quit = False
         self._reading: Reading | None = None
         self._output_start = self._report_start = 0
         self._lock = threading.RLock()  # `kafka.aio` calls from several threads
+
+    def _apply(self, event: Event) -> None:
+        with self._lock:
+            self.state = TRANSITIONS[self.state].get(event, self.state)
+
+    def _fail(self, failure: str) -> None:
+        self.failure = failure
+        self._apply(Event.FAIL)
 
     # --- Starting ---
 
@@ -98,8 +103,8 @@ class Program:
                 if self._reading:
                     self._wait_for(self._reading)
             except BaseException:
-                self.is_reported = True
                 self._end(None)
+                self._apply(Event.RAISE)
                 raise
 
     def resume_reading(self) -> None:
@@ -115,13 +120,14 @@ class Program:
             if not self.is_running() and not self.has_failed():
                 self.start()
         except Exception as error:  # noqa: BLE001  the test fails with it, instead of the setup
-            self.failure = self.failure or f"cannot restart {self.command.name}: {error}"
+            self._end(None)
+            if not self.has_failed():
+                self._fail(f"cannot restart {self.command.name}: {error}")
 
     @real_files()
     def _launch(self) -> None:
         command = self.command
-        self.failure, self._output_start = None, self.output.end
-        self.is_closed = self.is_reported = self._is_exit_expected = self._has_quit = False
+        self._output_start = self.output.end
         tree = ProcessTree()
         with self._lock, ExitStack() as cleanup:
             directory = cleanup.enter_context(
@@ -139,6 +145,7 @@ class Program:
                     f"executable file in PATH, or a path to one from {command.cwd}"
                 ) from None
             self._tree, self._cleanup = tree, cleanup.pop_all()
+            self._apply(Event.START)
         if self not in programs:
             programs.append(self)
 
@@ -155,9 +162,10 @@ class Program:
             return  # a job has processed the existing records
         if self.is_running():
             problem = f"Timed out after {self._timeout_s:g} s waiting until {self.command.name} reads {topics}"
-            self.failure = self._with_last_lines(f"{problem}: {reading.describe()}")
+            self._end(None)
+            self._fail(self._with_last_lines(f"{problem}: {reading.describe()}"))
             raise TimeoutError(self.failure)
-        self.failure = self._with_last_lines(f"{self.command.name} {self.status()} before it was reading {topics}")
+        self._fail(self._with_last_lines(f"{self.command.name} {self.status()} before it was reading {topics}"))
         raise ServiceFailed(self.failure)
 
     @real_files()
@@ -175,7 +183,7 @@ class Program:
     def is_running(self) -> bool:
         """Return whether the program's first process runs."""
         self.notice_exit()
-        return self._tree is not None
+        return self.state in ALIVE
 
     def notice_exit(self) -> None:
         """If the program has exited by itself, clean up after it, and note a failure."""
@@ -185,9 +193,6 @@ class Program:
         with self._lock:
             if self._tree is tree:
                 self._clean_up(tree)
-                if self._exit_code and not self._is_exit_expected:
-                    self.failure = self._with_last_lines(f"{self.command.name} {self.status()}")
-                self._has_quit = not self._is_exit_expected
 
     def _end(self, timeout_s: float | None) -> None:
         """Send SIGTERM and wait for `timeout_s`, unless that is None. Then kill what is left."""
@@ -195,7 +200,7 @@ class Program:
             self.notice_exit()
             if (tree := self._tree) is None:
                 return
-            self._is_exit_expected = True
+            self._apply(Event.EXPECT_EXIT)
             try:
                 if timeout_s is not None:
                     real_files()(tree.terminate)(others_after_s=timeout_s / 2)
@@ -208,42 +213,44 @@ class Program:
             self._cleanup.close()
         self._exit_code = tree.exit_code or 0
         client_activity.remove_departed(self.target.get_controls())
+        if self._exit_code:
+            self._fail(self._with_last_lines(f"{self.command.name} {_describe_exit(self._exit_code)}"))
+        else:
+            self._apply(Event.EXIT)
         self._tree = None
 
     def stop(self, timeout_s: float | None = STOP_TIMEOUT_S) -> int:
-        """End the program, and return its exit code. Outside a test and a `with` block, that is for good."""
+        """End the program, and return its exit code."""
         self._end(timeout_s)
-        if not owners.is_in_test and not self.is_in_block:
-            self.close()
         return self._exit_code
 
     def wait(self, timeout_s: float | None) -> int:
         """Wait until the program exits, accept that exit, and return its code. Raises TimeoutError."""
         __tracebackhide__ = True
         limit_s = self._timeout_s if timeout_s is None else timeout_s
-        self._is_exit_expected = True
+        self._apply(Event.EXPECT_EXIT)
         try:
             has_exited = poll(lambda: not self.is_running(), limit_s)
         finally:
-            self._is_exit_expected = False
+            self._apply(Event.GIVE_UP)
         if not has_exited:
             problem = f"Timed out after {limit_s:g} s waiting until {self.command.name} exits"
             raise TimeoutError(self._with_last_lines(f"{problem}; {blocked_loop_hint()}".removesuffix("; ")))
-        self.failure, self._has_quit = None, False
-        return self.stop(None)
+        self._apply(Event.ACCEPT)
+        return self._exit_code
 
     def close(self) -> None:
         """Stop the program for good. A failure that nothing has reported still fails the next wait or assertion."""
         self._end(STOP_TIMEOUT_S)
-        self.is_closed, self.is_in_block = True, False
-        if self.failure is None or self.is_reported:
+        self._apply(Event.CLOSE)
+        if self.state is State.CLOSED:
             self._unlist()
 
     def discard(self) -> None:
         """Stop the program for good, and note its failure if nothing has reported that."""
         self.close()
         self._unlist()
-        if self.failure is not None and not self.is_reported:
+        if self.state in UNRAISED:
             note(f"no wait or assertion noticed that {self.failure}", key=f"failure of {self.command.name}")
 
     def _unlist(self) -> None:
@@ -255,20 +262,20 @@ class Program:
     def has_failed(self) -> bool:
         """Return whether the latest start has failed."""
         self.notice_exit()
-        return self.failure is not None
+        return self.state in FAILURES
 
     def check(self) -> None:
         """Raise `ServiceFailed` if the program has failed."""
         __tracebackhide__ = True
         if self.has_failed():
-            self.is_reported = True
-            if self.is_closed:
+            self._apply(Event.RAISE)
+            if self.state is State.CLOSED:
                 self._unlist()
             raise ServiceFailed(self.failure)
 
     def note_if_quit(self) -> None:
         """Add a note if the program should be reading its topics during a negative assertion, but has ended."""
-        if self._has_quit and self.command.reads and not self.is_closed:
+        if self.state is State.QUIT and self.command.reads:
             note(
                 f"a negative assertion passed after {self.command.name} had {self.status()}, so the program may not "
                 "have processed the test's records. If that exit is intended, call wait() first.",
@@ -277,11 +284,7 @@ class Program:
 
     def status(self) -> str:
         """Describe the state of the latest start, such as `exited with code 1`."""
-        if self.is_running():
-            return "is running"
-        with suppress(ValueError):
-            return f"was ended by {signal.Signals(-self._exit_code).name} (exit code {self._exit_code})"
-        return f"exited with code {self._exit_code}"
+        return "is running" if self.is_running() else _describe_exit(self._exit_code)
 
     def begin_report(self) -> None:
         """Leave the output so far out of the next failure report."""
@@ -297,3 +300,9 @@ class Program:
     def _with_last_lines(self, problem: str) -> str:
         lines = self.output.last_lines(self._output_start, LAST_LINES)
         return "\n  ".join([f"{problem}. {'Its last lines:' if lines else 'It printed nothing'}", *lines])
+
+
+def _describe_exit(code: int) -> str:
+    with suppress(ValueError):
+        return f"was ended by {signal.Signals(-code).name} (exit code {code})"
+    return f"exited with code {code}"

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Self
 
 from blumfeld.testing.helpers import arguments
-from blumfeld.testing.helpers.owners import Kind
+from blumfeld.testing.helpers.owners import Kind, Owner, owners
 from blumfeld.testing.services.command import Path, Variables, Words, parse_command
 from blumfeld.testing.services.program import STOP_TIMEOUT_S, Program
 
@@ -51,6 +51,8 @@ class RunningService:
 
     def __init__(self, program: Program) -> None:
         self._program = program
+        self._block_owner: Owner | None = None
+        """The owner whose `with` block holds the program."""
 
     def __repr__(self) -> str:
         return f"<RunningService {self._program.command.name}, {self._program.status()}>"
@@ -81,11 +83,11 @@ class RunningService:
         Returns:
             The exit code, or the negative number of the signal that ended the program.
         """
-        return self._program.stop(arguments.seconds("timeout", timeout))
+        return self._after_end(self._program.stop(arguments.seconds("timeout", timeout)))
 
     def kill(self) -> int:
         """Kill the program, as SIGKILL does, and return its exit code."""
-        return self._program.stop(None)
+        return self._after_end(self._program.stop(None))
 
     def wait(self, timeout: Seconds | None = None) -> int:
         """Wait until the program exits by itself. That exit is then no failure, whatever its code.
@@ -100,11 +102,17 @@ class RunningService:
             TimeoutError: If the program still runs after the timeout. It is left running.
         """
         __tracebackhide__ = True
-        return self._program.wait(None if timeout is None else arguments.seconds("timeout", timeout))
+        return self._after_end(self._program.wait(None if timeout is None else arguments.seconds("timeout", timeout)))
+
+    def _after_end(self, exit_code: int) -> int:
+        if not owners.is_in_test and self._block_owner is None:  # otherwise the next test may restart it
+            self._program.close()
+        return exit_code
 
     def __enter__(self) -> Self:
-        self._program.is_in_block = True
+        self._block_owner = owners.current
         return self
 
     def __exit__(self, *exc: object) -> None:
+        self._block_owner = None
         self._program.close()
