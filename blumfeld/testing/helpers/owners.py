@@ -51,14 +51,15 @@ class Owner:
     Attributes:
         add_finalizer: Schedules a call for the teardown, before the cluster is cleaned up.
         is_used: Returns whether the current test uses the owner's programs.
+        is_dynamic: Whether the fixture came from `getfixturevalue`, so that any test may be about to use it.
     """
 
     kind: Kind
     settings: Settings = field(default_factory=lambda: owners.current.settings)
     add_finalizer: Callable[[Callable[[], object]], object] | None = None
     is_used: Callable[[], bool] = lambda: True
+    is_dynamic: bool = False
     has_ended: bool = False
-    reports: list[Callable[[], list[str]]] = field(default_factory=list)
     cleanup: ExitStack = field(default_factory=ExitStack)
 
     def call_at_end(self, call: Callable[[], object]) -> None:

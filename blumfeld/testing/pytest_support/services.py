@@ -11,7 +11,7 @@ import pytest
 
 from blumfeld.testing.helpers import notices
 from blumfeld.testing.helpers.owners import Kind, Owner, Settings, owners
-from blumfeld.testing.pytest_support import mocks, options
+from blumfeld.testing.pytest_support import fixture_use, mocks, options
 from blumfeld.testing.pytest_support.shared_broker import BUILTIN, SHARED_BROKER
 from blumfeld.testing.services import sharing
 
@@ -61,23 +61,22 @@ class Services:
         if isinstance(request.node, pytest.Item):
             yield
             return
-        owner = Owner(Kind.FIXTURE, add_finalizer=request.addfinalizer)
-        if fixturedef.argname in getattr(self._item, "fixturenames", ()):  # otherwise any test may be about to ask
-            owner.is_used = partial(self._is_requested, fixturedef.argname)
+        instance = fixture_use.FixtureInstance(fixturedef, self._item)
+        requester = owners.current if owners.is_in_fixture else None
+        owner = Owner(
+            Kind.FIXTURE,
+            add_finalizer=request.addfinalizer,
+            is_used=lambda: instance.is_used_by(self._item) or (requester is not None and requester.is_used()),
+            is_dynamic=fixturedef not in fixture_use.definitions(self._item),
+        )
         request.addfinalizer(partial(sharing.end_owner, owner))  # the first finalizer runs last
         with owners.running(owner):
             yield
-        if self._test:
-            self._test.reports += owner.reports
-
-    def _is_requested(self, fixture: str) -> bool:
-        """Return whether the current test has requested a fixture, also with `getfixturevalue`."""
-        return fixture in getattr(getattr(self._item, "_request", None), "fixturenames", ())
 
     def pytest_runtest_call(self) -> None:
         """Fail a test that shares a program that had failed before it, even if the test makes no wait."""
         __tracebackhide__ = True
-        for program in self._failed_earlier:
+        for program in (each for each in self._failed_earlier if each.owner.is_used()):
             try:
                 program.check()
             except AssertionError as error:  # its traceback would show only pytest's hooks
@@ -103,6 +102,5 @@ class Services:
         outcome = yield
         if outcome.excinfo is None and outcome.get_result().failed and self._test:
             with mocks.reporting(outcome.get_result(), OUTPUT_SECTION):
-                reports = dict.fromkeys([*(each.report for each in sharing.used_programs()), *self._test.reports])
-                if lines := [line for report in reports for line in report()]:
+                if lines := [line for program in sharing.used_programs() for line in program.report()]:
                     outcome.get_result().sections.append((OUTPUT_SECTION, "\n".join(lines)))

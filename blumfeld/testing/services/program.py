@@ -17,7 +17,7 @@ from typing import Final
 from blumfeld.control import client_activity
 from blumfeld.env.unpatched import real_files
 from blumfeld.testing.helpers.notices import note
-from blumfeld.testing.helpers.owners import owners
+from blumfeld.testing.helpers.owners import Kind, owners
 from blumfeld.testing.helpers.polling import blocked_loop_hint, poll
 from blumfeld.testing.services.command import Command
 from blumfeld.testing.services.lifecycle import ALIVE, FAILURES, TRANSITIONS, UNRAISED, Event, State
@@ -110,7 +110,7 @@ class Program:
     def resume_reading(self) -> None:
         """Before a test, make the program read its topics again unless it has failed. An error becomes its failure."""
         reading = self._reading
-        if reading is None or self.has_failed():
+        if reading is None or self.has_failed() or self.state is State.CLOSED:
             return
         try:
             if not self.target.get_controls():
@@ -243,19 +243,16 @@ class Program:
         """Stop the program for good. A failure that nothing has reported still fails the next wait or assertion."""
         self._end(STOP_TIMEOUT_S)
         self._apply(Event.CLOSE)
-        if self.state is State.CLOSED:
-            self._unlist()
+        if self.state is State.CLOSED and owners.current.kind is Kind.RUN and self in programs:
+            programs.remove(self)  # otherwise the end of the test does that, after its report
 
     def discard(self) -> None:
         """Stop the program for good, and note its failure if nothing has reported that."""
-        self.close()
-        self._unlist()
+        self._end(STOP_TIMEOUT_S)
         if self.state in UNRAISED:
             note(f"no wait or assertion noticed that {self.failure}", key=f"failure of {self.command.name}")
-
-    def _unlist(self) -> None:
-        with suppress(ValueError):
-            programs.remove(self)
+            self._apply(Event.RAISE)
+        self.close()
 
     # --- Reporting ---
 
@@ -269,8 +266,6 @@ class Program:
         __tracebackhide__ = True
         if self.has_failed():
             self._apply(Event.RAISE)
-            if self.state is State.CLOSED:
-                self._unlist()
             raise ServiceFailed(self.failure)
 
     def note_if_quit(self) -> None:

@@ -28,10 +28,8 @@ def run(
     """Start a program. With `ends_with_owner`, it is stopped at the end of the current test or fixture."""
     __tracebackhide__ = True
     program = Program(parse_command(command, reads, env, cwd), target, timeout_s)
-    if program.owner.kind is not Kind.RUN:
-        program.owner.reports.append(program.report)
-        if ends_with_owner:
-            program.owner.call_at_end(program.close)
+    if ends_with_owner and program.owner.kind is not Kind.RUN:
+        program.owner.call_at_end(program.close)
     try:
         program.start()
     except BaseException:

@@ -10,19 +10,23 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.testing.helpers.owners import Kind, Owner, owners
+from blumfeld.testing.services.lifecycle import State
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster_state import ClusterState
     from blumfeld.testing.services.program import Program  # importing it would slow down every pytest run
 
 programs: Final[list[Program]] = []
-"""The programs that run, that may be restarted, or whose failure still concerns a test."""
+"""The programs that run, that may be restarted, or whose failure or output still concerns a test."""
 
 
 def used_programs(bootstrap_servers: str | None = None) -> list[Program]:
-    """Return the programs that the current test uses, of one cluster or of all."""
+    """Return the programs that the current test uses, of one cluster or of all. Any test can use an orphan.
+
+    An orphan is a program of `Cluster.run` that has outlived its owner.
+    """
     found = [each for each in programs if bootstrap_servers in (None, each.bootstrap_servers)]
-    return [each for each in found if each.owner.has_ended or each.owner.is_used()]
+    return [each for each in found if each.owner.is_used() or (each.owner.has_ended and each.state is not State.CLOSED)]
 
 
 def check_programs(bootstrap_servers: str) -> None:
@@ -34,22 +38,25 @@ def check_programs(bootstrap_servers: str) -> None:
 
 def begin_test(bootstrap_servers: str | None = None) -> list[Program]:
     """Make the shared programs read their topics again, and return those that have failed."""
-    for program in used_programs(bootstrap_servers):
-        if not program.owner.has_ended:
-            program.resume_reading()
-    return [program for program in used_programs(bootstrap_servers) if program.has_failed()]
+    shared = [each for each in programs if bootstrap_servers in (None, each.bootstrap_servers)]
+    shared = [each for each in shared if not each.owner.has_ended and (each.owner.is_dynamic or each.owner.is_used())]
+    for program in shared:
+        program.resume_reading()
+    return [program for program in shared if program.has_failed()]
 
 
 def end_owner(owner: Owner) -> None:
     """Stop the programs that end with a test or fixture.
 
-    A program of `Cluster.run` can outlive its owner. It is then discarded with the first owner that finds it ended.
+    An orphan is discarded with the first owner that finds it ended.
     """
     owner.has_ended = True
     owner.cleanup.close()
-    for program in programs:
+    for program in list(programs):
         if program.owner.has_ended and not program.is_running():
             program.discard()
+    if owners.current.kind is Kind.RUN:  # no report needs their output any more
+        programs[:] = [program for program in programs if program.state is not State.CLOSED]
 
 
 def stop_programs(cluster: ClusterState) -> None:
@@ -71,6 +78,6 @@ def isolated_block(
     """
     with isolate(), ExitStack() as stack:
         begin_test(get_servers())
-        owner = stack.enter_context(owners.running(Owner(Kind.TEST)))
-        stack.callback(end_owner, owner)
+        stack.callback(end_owner, owner := Owner(Kind.TEST))
+        stack.enter_context(owners.running(owner))
         yield
