@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from blumfeld.testing.kafka import Kafka as Kafka
     from blumfeld.testing.registry import DecodedRecord as DecodedRecord
     from blumfeld.testing.registry import SchemaRegistry as SchemaRegistry
-    from blumfeld.testing.services.program import ServiceFailed as ServiceFailed
+    from blumfeld.testing.services.failure import ServiceFailed as ServiceFailed
     from blumfeld.testing.services.service import RunningService as RunningService
     from blumfeld.testing.transactions import OpenTransaction as OpenTransaction
 
@@ -57,7 +57,7 @@ _MODULES = {
     "RequestFailed": "blumfeld.client.errors",
     "RunningService": "blumfeld.testing.services.service",
     "SchemaRegistry": "blumfeld.testing.registry",
-    "ServiceFailed": "blumfeld.testing.services.program",
+    "ServiceFailed": "blumfeld.testing.services.failure",
     "StartFailed": "blumfeld.launch.processes.broker",
     "Transaction": "blumfeld.client.admin.transactions",
     "unique_name": "blumfeld.testing.helpers.names",

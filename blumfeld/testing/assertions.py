@@ -18,9 +18,11 @@ from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.errors import RequestFailed
 from blumfeld.env.unpatched import real_time
 from blumfeld.rpc.errors import UnsupportedByPeer
+from blumfeld.testing.connection import UNKNOWN_TOPIC_S
 from blumfeld.testing.helpers.matching.differences import Difference, distance, is_mismatch
 from blumfeld.testing.helpers.notices import AssertionWarning as AssertionWarning
 from blumfeld.testing.helpers.notices import absence_observers, warn
+from blumfeld.testing.helpers.owners import owners
 from blumfeld.testing.helpers.polling import blocked_loop_hint, now_s, timed_out
 from blumfeld.testing.watching import Consuming, Watch
 
@@ -263,23 +265,27 @@ def assert_produced(
     *,
     times: int | None,
     timeout_s: float,
-    quiet_s: float,
+    quiet_s: float | None,
 ) -> list[Consumed]:
     """Wait for matching records and return them. Raises AssertionError if their number is wrong or unknown.
 
     There must be exactly `times` records, or at least one if `times` is None. An exact count must also stay unchanged
-    for `quiet_s` seconds.
+    for `quiet_s` seconds, which defaults to `kafka_quiet`.
     """
     __tracebackhide__ = True  # pytest's traceback should end in the test
     search = _Search(kafka, watch, matcher)
+    watch.waits_for_topic, started_s = times != 0, now_s()
     search.wait(lambda count: count >= (1 if times is None else times), timeout_s, RECHECK_SHARE_OF_ARRIVAL)
-    if quiet_s and len(search.found) == times:
-        search.wait(lambda count: count != times, quiet_s, RECHECK_SHARE)
+    watch_s = (owners.current.settings.quiet_s or 0) if quiet_s is None else quiet_s
+    if watch.missing_topic is not None:  # a producer's first write to a new topic is slow
+        watch_s = max(watch_s, UNKNOWN_TOPIC_S) - (now_s() - started_s)
+    if watch_s > 0 and len(search.found) == times:
+        search.wait(lambda count: count != times, watch_s, RECHECK_SHARE)
     if times is not None:
         search.prove_count(times, needs_topic=False)  # a dead letter topic may be created only on first use
     elif not search.found:
         raise search.failure(times)
-    search.warn_about_mistakes(has_watched=quiet_s > 0)
+    search.warn_about_mistakes(has_watched=quiet_s is not None and quiet_s > 0)
     return search.found
 
 

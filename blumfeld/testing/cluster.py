@@ -38,7 +38,7 @@ from blumfeld.testing.isolation.cluster_isolation import Isolation
 from blumfeld.testing.kafka import DEFAULT_TIMEOUT_S, Kafka, attach, connection_of
 from blumfeld.testing.planning import check_keep_data, per_broker, plan_for_tests
 from blumfeld.testing.restarts import RecordLoss
-from blumfeld.testing.services import sharing
+from blumfeld.testing.services import sharing, verdict
 
 if TYPE_CHECKING:
     from blumfeld.control.client import Control
@@ -701,7 +701,7 @@ class Cluster:
             registry_credentials=registry.credentials_file if registry else "",
         )
 
-    def isolated(self, mode: str = "topics") -> AbstractContextManager[None]:
+    def isolated(self, mode: str = "topics", *, quiet: Seconds | None = None) -> AbstractContextManager[None]:
         """Return a context manager for one test, which cleans up as the `kafka` fixture does.
 
         Args:
@@ -709,11 +709,16 @@ class Cluster:
                 that keep running read those topics from offset 0 in the next block, which first waits for them as
                 `reset` does. `records` removes only the records, so running clients notice nothing. Records that are
                 written outside the blocks stay, unless a block has written to their topic.
+            quiet: The longest time that the service needs for one record, as the pytest option `kafka_quiet`.
 
         Raises:
             ValueError: If the mode is unknown.
+            ServiceFailed: With `quiet`, at the end of the block, if a program has failed and nothing has raised that.
         """
-        return sharing.isolated_block(lambda: self.bootstrap_servers, lambda: self.isolation_steps.isolated(mode))
+        quiet_s = None if quiet is None else arguments.duration("quiet", quiet)
+        return verdict.isolated_block(
+            lambda: self.bootstrap_servers, lambda: self.isolation_steps.isolated(mode), quiet_s
+        )
 
     def reset(self) -> None:
         """Delete all topics, groups, transactions, dynamic configs and quotas. Clients stay connected.

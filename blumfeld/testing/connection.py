@@ -121,15 +121,15 @@ class Connection:
         records, _ = await Cursor(self.client, topic, partition, first, read_committed=False).read()
         return next((record.offset for record in records if record.timestamp >= timestamp_ms), -1)
 
-    async def with_topic(self, topic: str, request: Coroutine[Any, Any, T]) -> T:
-        """Wait briefly for a topic to exist, then await `request` and return its result.
+    async def with_topic(self, topic: str, request: Coroutine[Any, Any, T], *, waits: bool = True) -> T:
+        """Wait briefly for a topic to exist, unless `waits` is false. Then await `request` and return its result.
 
         If the topic does not appear, raise `RequestFailed` with suggestions of similar topic names.
         """
         deadline = self._env.clock.monotonic() + UNKNOWN_TOPIC_S
         try:
             while await self.is_unknown(arguments.text("topic", topic)):
-                if self._env.clock.monotonic() > deadline:
+                if not waits or self._env.clock.monotonic() > deadline:
                     raise RequestFailed(
                         ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"topic {topic}", await self._unknown_topic_message(topic)
                     )

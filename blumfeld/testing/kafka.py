@@ -27,6 +27,7 @@ from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.arguments import Configs, Headers, Key, Message, Seconds, Timestamp, Value
 from blumfeld.testing.helpers.client_thread import ClientThread
 from blumfeld.testing.helpers.names import unique_name
+from blumfeld.testing.helpers.owners import owners
 from blumfeld.testing.services.sharing import check_programs
 from blumfeld.testing.watching import Watch, WatchThroughConsume
 
@@ -48,6 +49,7 @@ T = TypeVar("T")
 
 DEFAULT_TIMEOUT_S = 15.0
 ASSERTION_TIMEOUT_S = 5.0
+ABSENCE_TIMEOUT_S = 1.0
 
 _MAX_AHEAD_MS = 3_600_000
 """The default of `message.timestamp.after.max.ms`: a broker rejects a timestamp that is further ahead."""
@@ -636,7 +638,7 @@ class Kafka:
         times: int | None = None,
         read_committed: bool = False,
         timeout: Seconds | None = None,
-        quiet: Seconds = 0,
+        quiet: Seconds | None = None,
         partial: bool = False,
         decode: Literal[True],
     ) -> list[DecodedRecord]: ...
@@ -652,7 +654,7 @@ class Kafka:
         times: int | None = None,
         read_committed: bool = False,
         timeout: Seconds | None = None,
-        quiet: Seconds = 0,
+        quiet: Seconds | None = None,
         partial: bool = False,
         decode: bool = False,
     ) -> list[Consumed]: ...
@@ -667,7 +669,7 @@ class Kafka:
         times: int | None = None,
         read_committed: bool = False,
         timeout: Seconds | None = None,
-        quiet: Seconds = 0,
+        quiet: Seconds | None = None,
         partial: bool = False,
         decode: bool = False,
     ) -> list[Consumed] | list[DecodedRecord]:
@@ -685,8 +687,9 @@ class Kafka:
             times: The exact number of matching records. The default is at least one. With 0, the topic need not exist.
             read_committed: Whether to ignore the records of open and aborted transactions.
             timeout: How long to wait for missing records, in seconds or as a timedelta. The default is 5 seconds.
-                With `times=0`, this is how long to watch for an unwanted record, and the default is a single check.
-            quiet: How long to keep watching for late duplicates once `times` records match.
+                With `times=0`, this is how long to watch for an unwanted record, as `quiet` is.
+            quiet: How long to keep watching for late duplicates once `times` records match. The default is
+                `kafka_quiet`, or else a single check. A missing topic is watched for at least a second.
             partial: Whether the record may have fields that the expected key and value omit, at any depth.
             decode: Whether predicates receive plain JSON in decoded form. A predicate on the value then skips
                 tombstones and data that is not JSON. The matching records are returned as `DecodedRecord` objects.
@@ -707,14 +710,14 @@ class Kafka:
 
         times = None if times is None else arguments.count("times", times)
         timeout_s = ASSERTION_TIMEOUT_S if timeout is None else arguments.seconds("timeout", timeout)
-        quiet_s = arguments.seconds("quiet", quiet)
+        quiet_s = None if quiet is None else arguments.seconds("quiet", quiet)
         if quiet_s and times is None:
             raise ValueError(
                 "`quiet` requires `times`: it waits to check that no more than `times` matching records arrive; for "
                 "example, add times=1"
             )
         if times == 0 and timeout is not None:
-            quiet_s = max(quiet_s, timeout_s)
+            quiet_s = max(quiet_s or 0, timeout_s)
         matcher = Matcher(value, key, headers, self._serde, partial=partial, decode=decode)
         found = assert_produced(
             self,
@@ -734,7 +737,7 @@ class Kafka:
         key: Expected = ...,
         headers: ExpectedHeaders | None = None,
         read_committed: bool = False,
-        timeout: Seconds = 1,
+        timeout: Seconds | None = None,
         partial: bool = False,
         decode: bool = False,
     ) -> None:
@@ -746,7 +749,8 @@ class Kafka:
             key: The unwanted key, in the same forms as `value`.
             headers: The headers of the unwanted record.
             read_committed: Whether to ignore the records of open and aborted transactions.
-            timeout: How long to watch the topic, in seconds or as a timedelta.
+            timeout: How long to watch the topic, in seconds or as a timedelta. The default is 1 second, or
+                `kafka_quiet` if that is longer.
             partial: Whether the record may have fields that the expected key and value omit, at any depth.
             decode: Whether predicates receive plain JSON in decoded form. A predicate on the value then skips
                 tombstones and data that is not JSON.
@@ -759,7 +763,8 @@ class Kafka:
         from blumfeld.testing.assertions import assert_not_produced
         from blumfeld.testing.helpers.matching.records import Matcher
 
-        timeout_s = arguments.seconds("timeout", timeout)
+        default_s = max(ABSENCE_TIMEOUT_S, owners.current.settings.quiet_s or 0)
+        timeout_s = default_s if timeout is None else arguments.seconds("timeout", timeout)
         matcher = Matcher(value, key, headers, self._serde, partial=partial, decode=decode)
         assert_not_produced(self, self._watch_for_assertion(topic, read_committed), matcher, timeout_s=timeout_s)
 

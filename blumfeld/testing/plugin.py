@@ -75,6 +75,15 @@ INI_OPTIONS: dict[str, dict[str, Any]] = {
             "the whole cluster before each test."
         )
     },
+    "_quiet": {
+        # A native TOML table, which is new in pytest 9, rejects a number for a string. pytest 7 has no float.
+        "type": "float" if getattr(pytest, "version_tuple", (0,)) >= (9,) else None,
+        "default": None,
+        "help": (
+            "The longest time in seconds that the service needs for one record. Assertions with `times` keep watching "
+            "for that time. Each test also ends with that wait, and then fails if a program of `run` has failed."
+        ),
+    },
     KEEP_OPTION: {
         "type": "bool",
         "default": False,
@@ -149,7 +158,8 @@ def pytest_configure(config: pytest.Config) -> None:
             f"{mark}(brokers=3, config={{...}}, user='name:password', sasl='SCRAM-SHA-512', tls=True): Pass these "
             f"arguments to blumfeld.testing.Cluster to create the cluster of the `{mark}` and `{mark}_clients` "
             "fixtures. Tests with the same arguments share one cluster. isolation='reset' restores the cluster to "
-            "its initial state before the test, and isolation='records' removes only the records of earlier tests.",
+            "its initial state before the test, and isolation='records' removes only the records of earlier tests. "
+            "quiet=SECONDS replaces kafka_quiet for the test.",
         )
 
 
@@ -217,10 +227,14 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     used = item.stash.get(USED, None)
     if call.excinfo is not None and any(map(short_names.is_own_fixture, getattr(item, "fixturenames", ()))):
         mocks.explain_blocked_sockets(report, call.excinfo.value)
-    if used is not None and report.failed and call.when == "call":
+    shared = item.config.stash[ISOLATION].used_broker if call.when == "setup" else None
+    if (used or shared) and report.failed and call.when != "teardown":
         with mocks.reporting(report, STATE_SECTION):
             from blumfeld.testing.failure_report import describe
 
+            if used is None:
+                assert shared is not None
+                used = shared.kafka, shared
             report.sections.append((STATE_SECTION, describe(*used)))
 
 

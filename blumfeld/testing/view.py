@@ -2,7 +2,9 @@
 
 Two kinds of records belong to an earlier test. An *old* record lies below the offset at which its partition ended when
 this test began. A *late* record arrived after that, from a producer that was not flushed, and only its timestamp
-reveals that. The mode `records` hides both kinds. In the other modes, reading a late record causes a note.
+reveals that. The mode `records` hides both kinds. In the other modes, reading a late record causes a note. So it
+does in every mode if the earlier test has waited for `kafka_quiet`, because an event time or a lagging clock is then
+the more likely cause.
 
 A correct service can also write an old timestamp: one that it copies from its input, or the boundary of a window. Those
 records are never late.
@@ -26,12 +28,25 @@ MAX_LATE_RECORDS: Final = 10
 _WINDOW_UNIT_MS: Final = 1000
 _HIDDEN: Final = (
     "the record at {} was hidden, because its timestamp lies within an earlier test. Its producer probably sent it "
-    "after that test had ended: flush the producer at the end of each test."
+    "after that test had ended: flush the producer at the end of each test. If the timestamp is an event time, or the "
+    "producer's clock lags, set kafka_quiet."
 )
 _VISIBLE: Final = (
     "it read the record at {}, which was made during an earlier test and delivered after the cleanup, so an assertion "
     "can pass by mistake. Flush the producer at the end of each test, or set kafka_isolation = records."
 )
+_AFTER_WAIT: Final = (
+    "it read the record at {}, whose timestamp lies within an earlier test. If that test caused the record, set a "
+    "longer kafka_quiet, or flush the producer. An event time or a lag in the producer's clock does no harm."
+)
+
+
+class _Period(NamedTuple):
+    """A time in which an earlier test ran."""
+
+    first_ms: int
+    last_ms: int
+    has_waited: bool
 
 
 class TopicKey(NamedTuple):
@@ -58,7 +73,7 @@ class View:
         self.old_topics: set[str] = set()
         self.aborts: list[Callable[[], None]] = []
         self.late: dict[str, Consumed] = {}
-        self._earlier_tests_ms: list[tuple[int, int]] = []
+        self._earlier_tests_ms: list[_Period] = []
         self._began_ms: int | None = None
         self._accepted_ms = 0
         """No timestamp up to this one is late."""
@@ -78,9 +93,14 @@ class View:
     def end_test(self) -> None:
         """Make the current test an earlier one, without the time of shared fixtures, whose records outlive it."""
         if self._began_ms is not None:
-            self._earlier_tests_ms += owners.test_periods_ms(max(self._began_ms, self._accepted_ms + 1), margin_ms=1)
+            periods_ms = owners.test_periods_ms(max(self._began_ms, self._accepted_ms + 1), margin_ms=1)
+            self.add_earlier_tests(periods_ms, has_waited=owners.last_wait_ms > self._began_ms)
         self._began_ms, self._is_clock_behind = None, False
         self._own_timestamps, self.old_topics, self.late = set(), set(), {}
+
+    def add_earlier_tests(self, periods_ms: Iterable[tuple[int, int]], *, has_waited: bool = False) -> None:
+        """Add periods that follow all known ones."""
+        self._earlier_tests_ms += [_Period(first_ms, last_ms, has_waited) for first_ms, last_ms in periods_ms]
 
     def first_offsets(self, name: str, topic_id: bytes) -> Mapping[int, int]:
         """Return the first visible offset in each of a topic's partitions that has old records."""
@@ -107,10 +127,13 @@ class View:
             return records
         timely = []
         for record in records:
-            if self._is_late(record):
-                self._report(record)
-            else:
+            if not self._is_late(record):
                 timely.append(record)
+            elif (test := self._earlier_test_at(record.timestamp)) and test.has_waited:
+                notices.note(_AFTER_WAIT.format(_place(record)), "late records after a wait")
+                timely.append(record)
+            else:
+                self._report(record)
         return timely if self.hides else records
 
     def _is_late(self, record: Consumed) -> bool:
@@ -123,13 +146,21 @@ class View:
         )
 
     def _is_in_earlier_test(self, time_ms: int) -> bool:
+        return self._earlier_test_at(time_ms) is not None
+
+    def _earlier_test_at(self, time_ms: int) -> _Period | None:
         if self._began_ms is None or time_ms >= self._began_ms:
-            return False
-        following = bisect_right(self._earlier_tests_ms, time_ms, key=lambda period: period[0])
-        return following > 0 and time_ms <= self._earlier_tests_ms[following - 1][1]
+            return None
+        following = bisect_right(self._earlier_tests_ms, time_ms, key=lambda period: period.first_ms)
+        period = self._earlier_tests_ms[following - 1] if following else None
+        return period if period and time_ms <= period.last_ms else None
 
     def _report(self, record: Consumed) -> None:
-        place = f"{record.topic}-{record.partition} offset {record.offset}"
+        place = _place(record)
         if place not in self.late and len(self.late) < MAX_LATE_RECORDS:
             self.late[place] = record
             notices.note((_HIDDEN if self.hides else _VISIBLE).format(place), "late records")
+
+
+def _place(record: Consumed) -> str:
+    return f"{record.topic}-{record.partition} offset {record.offset}"

@@ -28,6 +28,7 @@ class Watch:
         latest: The records of the last read.
         is_fresh: Whether the last read started at the beginning.
         missing_topic: The error of the last read if the topic did not exist.
+        waits_for_topic: Whether each read gives a missing topic a second to appear.
     """
 
     def __init__(
@@ -55,6 +56,7 @@ class Watch:
         self.latest: list[Consumed] = []
         self.is_fresh = False
         self.missing_topic: RequestFailed | None = None
+        self.waits_for_topic = True
 
     def rewind(self) -> None:
         """Make the next read start at the beginning."""
@@ -77,7 +79,10 @@ class Watch:
 
     def _read_next(self) -> tuple[list[Consumed], bool]:
         __tracebackhide__ = True
-        records, is_fresh = self.connection.run(self.connection.with_topic(self.topic, self._cursor.read()))
+        connection, waits = self.connection, self.waits_for_topic
+        if self.missing_topic and not waits and connection.run(connection.is_unknown(self.topic)):
+            raise self.missing_topic.with_traceback(None)  # a new error would list all topics for its suggestions
+        records, is_fresh = connection.run(connection.with_topic(self.topic, self._cursor.read(), waits=waits))
         return self.connection.view.without_late(records), is_fresh
 
     def check(self, condition: Callable[[], bool]) -> bool:

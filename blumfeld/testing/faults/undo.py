@@ -10,6 +10,8 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Any, Self
 
+from blumfeld.testing.helpers.owners import owners
+
 _pending: dict[UndoHandle, None] = {}
 
 
@@ -27,12 +29,14 @@ class UndoHandle:
         self.answer = answer
         self._undo: Callable[[], object] | None = undo
         _pending[self] = None
+        owners.disruptions += 1
 
     def undo(self) -> None:
         """Revert the change. Later calls do nothing."""
         _pending.pop(self, None)
         undo, self._undo = self._undo, None
         if undo is not None:
+            owners.disruptions += 1
             undo()
 
     def __enter__(self) -> Self:

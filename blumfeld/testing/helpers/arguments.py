@@ -160,6 +160,13 @@ def seconds(label: str, argument: object) -> float:
     raise TypeError(f"{label}: expected seconds or a timedelta, got {_describe(argument)}")
 
 
+def duration(label: str, argument: object) -> float:
+    """Convert a number or a timedelta to seconds that a wait can last in full."""
+    if not 0 <= (found := seconds(label, argument)) < math.inf:
+        raise ValueError(f"{label}: expected a finite time of 0 seconds or more, got {argument!r}")
+    return found
+
+
 FAULTS: dict[str, Fault] = {"expired": "expired", "wrong host": "wrong host"}
 BEARER = "OAUTHBEARER"
 SASL_MECHANISMS = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", BEARER)

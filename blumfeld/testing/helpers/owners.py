@@ -38,10 +38,12 @@ class Settings:
     Attributes:
         variables: Returns the variables of `blumfeld_env` for a cluster's address and its `SchemaRegistry`.
         skip_if_external: Skips the current test if the run uses an external cluster.
+        quiet_s: The value of `kafka_quiet`, or None if it is not set.
     """
 
     variables: Callable[[str, Any], Mapping[str, str]] = lambda servers, registry: {}
     skip_if_external: Callable[[], None] = lambda: None
+    quiet_s: float | None = None
 
 
 @dataclass(eq=False)
@@ -52,6 +54,8 @@ class Owner:
         add_finalizer: Schedules a call for the teardown, before the cluster is cleaned up.
         is_used: Returns whether the current test uses the owner's programs.
         is_dynamic: Whether the fixture came from `getfixturevalue`, so that any test may be about to use it.
+        has_finished: Whether the test's body has ended, so that only its teardown is left.
+        earlier_disruptions: The stack's count of disruptions when the owner began.
     """
 
     kind: Kind
@@ -59,7 +63,9 @@ class Owner:
     add_finalizer: Callable[[Callable[[], object]], object] | None = None
     is_used: Callable[[], bool] = lambda: True
     is_dynamic: bool = False
+    has_finished: bool = False
     has_ended: bool = False
+    earlier_disruptions: int = field(default_factory=lambda: owners.disruptions)
     cleanup: ExitStack = field(default_factory=ExitStack)
 
     def call_at_end(self, call: Callable[[], object]) -> None:
@@ -70,10 +76,17 @@ class Owner:
 
 
 class OwnerStack:
-    """The owners whose code is running, innermost last."""
+    """The owners whose code is running, innermost last.
+
+    Attributes:
+        disruptions: The number of faults, resets and broker outages so far. Each can disconnect a correct client.
+        last_wait_ms: When a test last ended its wait for `kafka_quiet`.
+    """
 
     def __init__(self) -> None:
-        self._stack = [Owner(Kind.RUN, Settings())]
+        self.disruptions: int = 0
+        self.last_wait_ms = 0
+        self._stack = [Owner(Kind.RUN, Settings(), earlier_disruptions=0)]
         self._switches_ms: list[int] = []
         """The times at which `is_in_fixture` became true and false, alternately."""
 

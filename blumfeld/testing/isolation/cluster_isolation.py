@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.control import client_activity
 from blumfeld.control.client import ControlError
+from blumfeld.testing.helpers.owners import owners
 from blumfeld.testing.isolation import RECORDS, RESET, TOPICS
 from blumfeld.testing.isolation.evictions import Evictions
 from blumfeld.testing.isolation.records_mode import RecordsMode
@@ -96,6 +97,7 @@ class Isolation:
 
     def on_restored(self) -> None:
         """Adapt to a test's own reset or restore of the cluster."""
+        owners.disruptions += 1
         self.state.view.old_topics.clear()
         self.state.view.accept_earlier_timestamps()
         self._on_reset()

@@ -55,6 +55,7 @@ class ResetMode(TopicsMode):
 
     def prepare(self, test: Circumstances) -> None:
         self._view.hides = False
+        self._view.add_earlier_tests(test.unclaimed_ms)
         if test.follows_test:
             self._reset()
         if test.owned_ms is not None:

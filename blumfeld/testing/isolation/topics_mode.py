@@ -50,6 +50,7 @@ class TopicsMode(Mode):
 
     def prepare(self, test: Circumstances) -> None:
         self._view.hides = False
+        self._view.add_earlier_tests(test.unclaimed_ms)
         if test.owned_ms is not None:
             self._cleanup.begin_test([*test.unclaimed_ms, *test.owned_ms])
         if test.unclaimed_ms:

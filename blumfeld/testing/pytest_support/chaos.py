@@ -29,6 +29,7 @@ from blumfeld.checks.chaos import chaos
 from blumfeld.control.evidence.chaos_plan import ChaosPlan
 from blumfeld.env.unpatched import real_time
 from blumfeld.testing.faults import broker_events
+from blumfeld.testing.helpers.owners import owners
 from blumfeld.testing.pytest_support import chaos_options, mocks, options
 
 if TYPE_CHECKING:
@@ -192,6 +193,7 @@ class _ChaosPlugin:
             yield
             return
         plan = replace(plan, seed=plan.seed + crc32(item.nodeid.encode(errors="replace")))
+        owners.disruptions += 1
         own, controls_run = _TestChaos(plan), self._run_url and not self._is_shared
         if controls_run:
             self._call_run_cluster("chaos/start", seed=plan.seed, **plan.lists())

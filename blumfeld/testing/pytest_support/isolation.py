@@ -94,6 +94,12 @@ class SharedClusters:
         """The states of the shared clusters."""
         return [shared.state for shared in self._clusters.values()]
 
+    @property
+    def used_broker(self) -> Cluster | None:
+        """The session's broker, if it has started and the current test is known to use the shared clusters."""
+        shared = self._clusters.get("") if self._test.is_prepared else None
+        return cast("Cluster", shared.cluster) if shared else None
+
     def pytest_collection_finish(self, session: pytest.Session) -> None:
         """Share the broker of `blumfeld_env`. What the service has created at import is part of its initial state."""
         if (cluster := session.config.stash[SHARED_BROKER].running) and session.items:

@@ -1,9 +1,10 @@
-"""Read the `kafka` mark of a test and the `kafka_isolation` option."""
+"""Read the `kafka` mark of a test and the options that it overrides."""
 
 from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterator, Mapping
+from datetime import timedelta
 from typing import Any, Final
 
 import pytest
@@ -13,6 +14,9 @@ from blumfeld.testing.pytest_support import options
 
 MARKS: Final = ("kafka", "blumfeld")
 ISOLATION: Final = "isolation"
+QUIET: Final = "quiet"
+_TEST_SETTINGS: Final = frozenset({ISOLATION, QUIET})
+"""The arguments of a mark that select no cluster."""
 POSITIONAL: Final = "*"
 """The dictionary key that holds the positional arguments of a `kafka` mark, which are invalid."""
 IS_APPLIED: Final = pytest.StashKey[bool]()
@@ -27,7 +31,7 @@ def cluster_arguments(item: pytest.Item) -> dict[str, Any] | None:
     for mark in _marks(item):
         if mark.args:  # reported only when the cluster is needed, because the mark may belong to another plugin
             return {POSITIONAL: mark.args}
-        if found := {name: value for name, value in mark.kwargs.items() if name != ISOLATION}:
+        if found := {name: value for name, value in mark.kwargs.items() if name not in _TEST_SETTINGS}:
             return found
     return None
 
@@ -76,6 +80,27 @@ def default_isolation(config: pytest.Config) -> str:
     return str(next(filter(None, options.ini_values(config, "_isolation")), TOPICS))
 
 
+def quiet_s(item: pytest.Item, default: float | None) -> float | None:
+    """Return the `quiet` of a test's closest mark that has one. Raises TypeError or ValueError."""
+    given = next((mark.kwargs[QUIET] for mark in _marks(item) if QUIET in mark.kwargs), None)
+    return default if given is None else _duration("@pytest.mark.kafka: quiet", given)
+
+
+def default_quiet_s(config: pytest.Config) -> float | None:
+    """Return the `kafka_quiet` setting from pytest's ini file, or None if it is not set."""
+    try:
+        given = next((value for value in options.ini_values(config, "_quiet") if value not in (None, "")), None)
+        return None if given is None else _duration("the value", float(given))
+    except (TypeError, ValueError, pytest.UsageError) as error:
+        raise pytest.UsageError(f"kafka_quiet: expected a number of seconds, such as 0.2: {error}") from None
+
+
+def _duration(label: str, given: object) -> float:
+    from blumfeld.testing.helpers.arguments import duration
+
+    return duration(label, given)
+
+
 def own_marks(item: pytest.Item, pattern: str, is_valid: Callable[[pytest.Mark], bool]) -> Iterator[pytest.Mark]:
     """Yield a test's marks whose name is `pattern` with either prefix, closest first.
 
@@ -92,12 +117,13 @@ def own_marks(item: pytest.Item, pattern: str, is_valid: Callable[[pytest.Mark],
 
 
 def _has_cluster_arguments(mark: pytest.Mark) -> bool:
-    names = mark.kwargs.keys() - {ISOLATION}
+    names = mark.kwargs.keys() - _TEST_SETTINGS
     if names:
         from blumfeld.testing.cluster import Cluster
 
         names -= inspect.signature(Cluster).parameters.keys()
-    return not (mark.args or names) and mark.kwargs.get(ISOLATION, TOPICS) in MODES
+    is_time = type(mark.kwargs.get(QUIET, 0)) in (int, float, timedelta)
+    return not (mark.args or names) and is_time and mark.kwargs.get(ISOLATION, TOPICS) in MODES
 
 
 def _marks(item: pytest.Item) -> Iterator[pytest.Mark]:

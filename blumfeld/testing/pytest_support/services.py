@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
-from contextlib import ExitStack
+from collections.abc import Generator, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -11,14 +12,16 @@ import pytest
 
 from blumfeld.testing.helpers import notices
 from blumfeld.testing.helpers.owners import Kind, Owner, Settings, owners
-from blumfeld.testing.pytest_support import fixture_use, mocks, options
+from blumfeld.testing.pytest_support import fixture_use, marks, mocks, options, short_names
 from blumfeld.testing.pytest_support.shared_broker import BUILTIN, SHARED_BROKER
-from blumfeld.testing.services import sharing
+from blumfeld.testing.services import sharing, verdict
+from blumfeld.testing.services.failure import ServiceFailed
 
 if TYPE_CHECKING:
     from blumfeld.testing.services.program import Program
 
 OUTPUT_SECTION: Final = "Kafka services"
+_OVERRIDES: Final = frozenset(prefix + suffix for prefix in marks.MARKS for suffix in ("_broker", "_bootstrap_servers"))
 
 
 class Services:
@@ -28,9 +31,12 @@ class Services:
         self._config = config
         self._item: pytest.Item | None = None
         self._test: Owner | None = None
+        self._has_passed = False
         self._failed_earlier: list[Program] = []
         self._test_end, run_end = ExitStack(), ExitStack()
-        settings = Settings(config.stash[SHARED_BROKER].variables_for, self._skip_if_external)
+        settings = Settings(
+            config.stash[SHARED_BROKER].variables_for, self._skip_if_external, marks.default_quiet_s(config)
+        )
         run_end.enter_context(owners.running(Owner(Kind.RUN, settings)))
         config.add_cleanup(run_end.close)
         notices.absence_observers.append(self._on_absence)
@@ -38,7 +44,7 @@ class Services:
 
     def _on_absence(self, connection: object) -> None:
         for program in sharing.used_programs():
-            program.note_if_quit()
+            program.note_if_ended()
 
     def _skip_if_external(self) -> None:
         __tracebackhide__ = True
@@ -51,6 +57,9 @@ class Services:
         self._item, self._test = item, Owner(Kind.TEST, add_finalizer=item.addfinalizer)
         self._test_end.callback(sharing.end_owner, self._test)
         self._test_end.enter_context(owners.running(self._test))
+        self._has_passed, inherited = False, self._test.settings
+        with _failing_test(TypeError, ValueError):
+            self._test.settings = replace(inherited, quiet_s=marks.quiet_s(item, inherited.quiet_s))
         for program in sharing.programs:
             program.begin_report()
         self._failed_earlier = sharing.begin_test()
@@ -76,17 +85,40 @@ class Services:
     def pytest_runtest_call(self) -> None:
         """Fail a test that shares a program that had failed before it, even if the test makes no wait."""
         __tracebackhide__ = True
-        for program in (each for each in self._failed_earlier if each.owner.is_used()):
-            try:
-                program.check()
-            except AssertionError as error:  # its traceback would show only pytest's hooks
-                raise pytest.fail.Exception(f"{type(error).__name__}: {error}", pytrace=False) from None
+        with _failing_test(ServiceFailed):
+            for program in self._failed_earlier:
+                if program.owner.is_used():
+                    program.check()
+
+    @pytest.hookimpl(specname="pytest_runtest_call", trylast=True)
+    def pytest_runtest_call_passed(self) -> None:
+        """Judge a test whose body has passed. pytest skips this hook after an exception."""
+        __tracebackhide__ = True
+        self.pytest_runtest_call()  # the body may have requested a fixture
+        with _failing_test(ServiceFailed):
+            self._finish(None)
+
+    def _finish(self, error: BaseException | None) -> None:
+        __tracebackhide__ = True
+        if self._test and self._test.settings.quiet_s and self._uses_kafka():
+            verdict.finish_test(self._test, error)
+
+    def _uses_kafka(self) -> bool:
+        """Return whether the test has received one of the plugin's fixtures, an override of one, or a program."""
+        fixtures = fixture_use.set_up(self._item)
+        if any(short_names.is_own_definition(each) or each.argname in _OVERRIDES for each in fixtures):
+            return True
+        return any(each.owner.kind is not Kind.RUN and not each.owner.has_ended for each in sharing.used_programs())
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
         if self._test:
             self._test.add_finalizer = None  # pytest accepts no more finalizers
+            self._test.has_finished = True
+        used = sharing.used_programs() if sharing.programs and self._uses_kafka() else []
         yield
+        if self._test:
+            verdict.note_doubts(self._test, used, has_passed=self._has_passed)
         self._end_test()
 
     def pytest_sessionfinish(self) -> None:
@@ -97,10 +129,24 @@ class Services:
         self._test_end.close()
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_makereport(self) -> Generator[None, Any, None]:
-        """Add what the programs have printed during a failed test to its report."""
+    def pytest_runtest_makereport(self, call: pytest.CallInfo[None]) -> Generator[None, Any, None]:
+        """Wait for the programs of a failed test, and add what they have printed to its report."""
         outcome = yield
+        if outcome.excinfo is None and call.when == "call":
+            self._has_passed = outcome.get_result().passed
+        if outcome.excinfo is None and call.excinfo is not None:
+            with mocks.reporting(outcome.get_result(), OUTPUT_SECTION):
+                self._finish(call.excinfo.value)
         if outcome.excinfo is None and outcome.get_result().failed and self._test:
             with mocks.reporting(outcome.get_result(), OUTPUT_SECTION):
                 if lines := [line for program in sharing.used_programs() for line in program.report()]:
                     outcome.get_result().sections.append((OUTPUT_SECTION, "\n".join(lines)))
+
+
+@contextmanager
+def _failing_test(*kinds: type[Exception]) -> Iterator[None]:
+    """Fail the test for these errors without a traceback, which would show only pytest's hooks."""
+    try:
+        yield
+    except kinds as error:
+        raise pytest.fail.Exception(f"{type(error).__name__}: {error}", pytrace=False) from None

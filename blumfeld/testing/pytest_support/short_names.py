@@ -47,6 +47,11 @@ def is_own_fixture(name: str) -> bool:
     return name.startswith((LONG, SHORT))
 
 
+def is_own_definition(fixture: Any) -> bool:
+    """Return whether a fixture definition is this plugin's, and not a project's of the same name."""
+    return getattr(fixture.func, "__module__", None) in (__name__, "blumfeld.testing.plugin")
+
+
 def requested(item: pytest.Item, *, autouse: bool) -> set[str]:
     """Return the long names of this plugin's fixtures that a test declares, directly or through other fixtures."""
     info = getattr(item, "_fixtureinfo", None)
@@ -58,7 +63,7 @@ def requested(item: pytest.Item, *, autouse: bool) -> set[str]:
     while pending:
         name = pending.pop()
         for fixture in reversed(unvisited.pop(name, ())):
-            if getattr(fixture.func, "__module__", None) in (__name__, "blumfeld.testing.plugin"):
+            if is_own_definition(fixture):
                 found.add(name.replace(SHORT, LONG, 1))
             pending += fixture.argnames
             if name not in fixture.argnames:  # it does not use the fixture that it overrides

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import threading
 from io import BufferedReader
+from itertools import islice
 from typing import IO, Final, cast
 
 from blumfeld.env.printable import printable
@@ -13,6 +14,7 @@ MAX_BYTES: Final = 4 << 20
 MAX_SHOWN_LINE_CHARS: Final = 500
 _CHUNK_BYTES: Final = 1 << 16
 _COLOUR: Final = re.compile(r"\x1b\[[0-9;]*m")
+_BACKGROUND_ERROR: Final = re.compile(r"Exception in thread|Task exception was never retrieved")
 
 
 class Output:
@@ -24,6 +26,7 @@ class Output:
 
     def __init__(self) -> None:
         self.end = 0
+        self._searched = 0
         self._data = bytearray()
         self._lock = threading.Lock()
 
@@ -47,6 +50,15 @@ class Output:
         lines = self.text(start).rstrip().splitlines()
         shown = [_shown(line) for line in lines[-count:]]
         return shown if len(lines) <= count else ["…", *shown]
+
+    def take_background_error(self) -> list[str]:
+        """Return the heading and the cause of the first exception of a thread or task since the last call."""
+        start, self._searched = self._searched, self.end
+        text = self.text(start)
+        if not (found := _BACKGROUND_ERROR.search(text)):
+            return []
+        lines = (line for line in text[found.start() :].splitlines() if not line.startswith((" ", "\t", "Traceback")))
+        return [_shown(line) for line in islice(lines, 2)]
 
 
 def _shown(line: str) -> str:

@@ -20,6 +20,8 @@ from blumfeld.testing.helpers.notices import note
 from blumfeld.testing.helpers.owners import Kind, owners
 from blumfeld.testing.helpers.polling import blocked_loop_hint, poll
 from blumfeld.testing.services.command import Command
+from blumfeld.testing.services.consumer_checks import DEAD_CONSUMER, has_dead_consumer
+from blumfeld.testing.services.failure import ServiceFailed
 from blumfeld.testing.services.lifecycle import ALIVE, FAILURES, TRANSITIONS, UNRAISED, Event, State
 from blumfeld.testing.services.output import Output
 from blumfeld.testing.services.reading import Reading
@@ -39,10 +41,6 @@ _starting: Final = threading.Lock()
 """Held until a program reads its topics, because the members that join a group meanwhile count as its own."""
 
 
-class ServiceFailed(AssertionError):
-    """A program of `run` has exited unexpectedly. The message has its exit code and its last lines."""
-
-
 class Program:
     """All starts of one command.
 
@@ -60,6 +58,12 @@ class Program:
         self.output = Output()
         self.state = State.STOPPED
         self.failure = ""
+        self._missed_failure = ""
+        """The first failure of an earlier start that nothing has raised or noted."""
+        self._status = ""
+        self._ended_by = self.owner
+        self._disruptions = 0
+        """The count of disruptions at the last time at which the program is known to have recovered from them."""
         self._timeout_s = timeout_s
         self._tree: ProcessTree | None = None
         """The processes of the latest start, until their end has been noticed."""
@@ -119,6 +123,8 @@ class Program:
                 self._end(STOP_TIMEOUT_S)  # its client has not noticed the new topic
             if not self.is_running() and not self.has_failed():
                 self.start()
+            elif owners.current.settings.quiet_s and self._disruptions != owners.disruptions and not reading.has_left():
+                self._disruptions = owners.disruptions
         except Exception as error:  # noqa: BLE001  the test fails with it, instead of the setup
             self._end(None)
             if not self.has_failed():
@@ -127,7 +133,7 @@ class Program:
     @real_files()
     def _launch(self) -> None:
         command = self.command
-        self._output_start = self.output.end
+        self._output_start, self._disruptions = self.output.end, owners.current.earlier_disruptions
         tree = ProcessTree()
         with self._lock, ExitStack() as cleanup:
             directory = cleanup.enter_context(
@@ -144,6 +150,7 @@ class Program:
                     f"cannot start {command.name}: {error.strerror}: {command.words[0]}. The first word must be an "
                     f"executable file in PATH, or a path to one from {command.cwd}"
                 ) from None
+            self._missed_failure = self.take_unraised_failure()
             self._tree, self._cleanup = tree, cleanup.pop_all()
             self._apply(Event.START)
         if self not in programs:
@@ -211,10 +218,11 @@ class Program:
     def _clean_up(self, tree: ProcessTree) -> None:
         with real_files():
             self._cleanup.close()
-        self._exit_code = tree.exit_code or 0
+        self._exit_code, self._ended_by = tree.exit_code or 0, owners.current
+        self._status = _describe_exit(self._exit_code)
         client_activity.remove_departed(self.target.get_controls())
         if self._exit_code:
-            self._fail(self._with_last_lines(f"{self.command.name} {_describe_exit(self._exit_code)}"))
+            self._fail(self._with_last_lines(f"{self.command.name} {self._status}"))
         else:
             self._apply(Event.EXIT)
         self._tree = None
@@ -244,17 +252,42 @@ class Program:
         self._end(STOP_TIMEOUT_S)
         self._apply(Event.CLOSE)
         if self.state is State.CLOSED and owners.current.kind is Kind.RUN and self in programs:
+            self.note_missed_failure()
             programs.remove(self)  # otherwise the end of the test does that, after its report
 
     def discard(self) -> None:
         """Stop the program for good, and note its failure if nothing has reported that."""
         self._end(STOP_TIMEOUT_S)
-        if self.state in UNRAISED:
-            note(f"no wait or assertion noticed that {self.failure}", key=f"failure of {self.command.name}")
-            self._apply(Event.RAISE)
+        self._missed_failure = self.take_unraised_failure()
+        if not owners.is_in_test or owners.current.has_finished or self.owner.has_ended:
+            self.note_missed_failure()
         self.close()
 
+    def end_if_not_reading(self) -> None:
+        """End the program with a failure if its consumer is dead. It has some time to read again or to exit."""
+        reading, name = self._reading, self.command.name
+        if reading is None or not self.is_running() or self._disruptions != owners.disruptions:
+            return
+        if has_dead_consumer(name, reading, self.is_running):
+            self._end(STOP_TIMEOUT_S)  # an asyncio task's exception is often printed only now
+            self._status = f"kept running, but stopped reading {', '.join(self.command.reads)}"
+            self._fail(self._with_last_lines(f"{name} {self._status}: {DEAD_CONSUMER}"))
+
     # --- Reporting ---
+
+    def take_unraised_failure(self) -> str:
+        """Return the first unraised failure of any start, or an empty string. It then counts as raised."""
+        self.notice_exit()
+        failure = self._missed_failure or (self.failure if self.state in UNRAISED else "")
+        self._missed_failure = ""
+        self._apply(Event.RAISE)
+        return failure
+
+    def note_missed_failure(self) -> None:
+        """Add a note about a failure that no wait will raise any more."""
+        if self._missed_failure:
+            note(f"no wait or assertion noticed that {self._missed_failure}", key=f"failure of {self.command.name}")
+        self._missed_failure = ""
 
     def has_failed(self) -> bool:
         """Return whether the latest start has failed."""
@@ -268,18 +301,24 @@ class Program:
             self._apply(Event.RAISE)
             raise ServiceFailed(self.failure)
 
-    def note_if_quit(self) -> None:
-        """Add a note if the program should be reading its topics during a negative assertion, but has ended."""
+    def note_if_ended(self) -> None:
+        """Add a note if the program should be running during a negative assertion, but has ended."""
         if self.state is State.QUIT and self.command.reads:
             note(
                 f"a negative assertion passed after {self.command.name} had {self.status()}, so the program may not "
                 "have processed the test's records. If that exit is intended, call wait() first.",
                 key=f"exit of {self.command.name}",
             )
+        elif self.state is State.STOPPED and self._ended_by.has_ended and self._ended_by.kind is Kind.TEST:
+            note(
+                f"a negative assertion passed while {self.command.name} was not running, because an earlier test had "
+                "stopped it. Call start() at the end of that test, or pass reads= so that the program is restarted.",
+                key="stopped program",
+            )
 
     def status(self) -> str:
         """Describe the state of the latest start, such as `exited with code 1`."""
-        return "is running" if self.is_running() else _describe_exit(self._exit_code)
+        return "is running" if self.is_running() else self._status
 
     def begin_report(self) -> None:
         """Leave the output so far out of the next failure report."""
@@ -289,7 +328,11 @@ class Program:
         """Describe the program's state, and its output since `begin_report`."""
         heading = f"{self.command.name} {self.status()}"
         lines = self.output.last_lines(self._report_start, REPORTED_LINES)
-        heading += ". Its output during this test:" if lines else ", and printed nothing during this test"
+        if lines:
+            heading += ". Its output during this test:"
+        else:
+            lines = self.output.last_lines(0, LAST_LINES)
+            heading += ", and printed nothing during this test" + (". Its last lines before that:" if lines else "")
         return [heading, *(f"  {line}" for line in lines)]
 
     def _with_last_lines(self, problem: str) -> str:

@@ -14,6 +14,9 @@ The program reads a topic if its groups are stable, and one of these holds:
 
 A reset of the cluster replaces the topics and empties the groups. The program then keeps fetching until it rejoins and
 chooses its positions again, so only its fetches after that rebalance count.
+
+Later, the program has *left* if it had groups and is in none, or else if its connections for the topics are closed.
+Fetches cannot decide that, because a correct consumer pauses them while it works.
 """
 
 from __future__ import annotations
@@ -48,7 +51,7 @@ class Reading:
     """
 
     def __init__(self, target: Target, topics: Sequence[str], get_foreign_ports: Callable[[], set[int]]) -> None:
-        self._target = target
+        self.target = target
         self._topics = topics
         self._get_foreign_ports = get_foreign_ports
         self._topic_ids: dict[str, bytes] = {}
@@ -60,6 +63,7 @@ class Reading:
         self._changed_s = 0.0
         self._fetches_at_rebalance: dict[str, int] | None = None
         self._groups_to_rejoin: set[str] = set()
+        self._ready_groups: set[str] = set()
         self._create_topics()
         connection = target.connect()
         listed = connection.run(Groups(connection.client).listed())
@@ -81,7 +85,7 @@ class Reading:
         return True
 
     def _create_topics(self) -> None:
-        connection = self._target.connect()
+        connection = self.target.connect()
         client, self._topic_ids, self._wanted = connection.client, {}, set()
         for name in self._topics:
             if connection.run(connection.is_unknown(name)):
@@ -97,6 +101,7 @@ class Reading:
     def is_complete(self) -> bool:
         """Ask the brokers, and return whether the program reads all its topics."""
         self._observe()
+        self._ready_groups = self._joined_groups()
         stable = {group.id for group in self._groups if group.state == "Stable"}
         if len(stable) < len(self._groups) or not self._groups_to_rejoin <= stable:
             self._changed_s, self._fetches_at_rebalance = real_time.monotonic(), None
@@ -118,14 +123,37 @@ class Reading:
         self._observe()
         return all(any(topic in each.reads for each in self._connections) for topic in self._topics)
 
-    def _observe(self) -> None:
-        found = client_activity.connections(self._target.get_controls(), after=self._mark)
+    def has_left(self) -> bool:
+        """Ask the brokers, and return whether the program has no consumer any more."""
+        for with_new in (False, True):  # finding the owner of a new connection is slow, and rarely needed
+            self._observe(with_new=with_new)
+            if self._ready_groups and not self.lost_groups():
+                return False
+            if not self._ready_groups and any(each.is_open for each in self.consumer_connections()):
+                return False
+        return not self._joined_groups()
+
+    def lost_groups(self) -> set[str]:
+        """Return the groups that the program had left at the last observation, unless others have replaced them."""
+        joined = self._joined_groups()
+        return self._ready_groups - joined if len(joined) < len(self._ready_groups) else set()
+
+    def consumer_connections(self) -> list[Connection]:
+        """Return the connections on which the program had fetched any of its topics at the last observation."""
+        return [each for each in self._connections if any(topic in each.reads for topic in self._topics)]
+
+    def _joined_groups(self) -> set[str]:
+        named = {name for each in self._connections if each.is_open for name in each.groups}
+        return named.intersection(group.id for group in self._groups)
+
+    def _observe(self, *, with_new: bool = True) -> None:
+        found = client_activity.connections(self.target.get_controls(), after=self._mark)
         if found is None:
             return
-        if unknown := [each.id for each in found if each.id not in self._is_own]:
+        if with_new and (unknown := [each.id for each in found if each.id not in self._is_own]):
             ports, foreign = self._client_ports(), self._get_foreign_ports()
             self._is_own |= {name: ports.get(name) not in foreign for name in unknown}
-        self._connections = [each for each in found if self._is_own[each.id]]
+        self._connections = [each for each in found if self._is_own.get(each.id)]
         groups = self._describe_groups({name for each in self._connections for name in each.groups})
         self._groups = [group for group in groups if {each.id for each in group.members} - self._earlier_members]
         fetched = self._wanted & set().union(*(each.positions for each in self._connections))
@@ -135,7 +163,7 @@ class Reading:
     def _client_ports(self) -> dict[str, int]:
         """Return the client's port of each connection, by `Connection.id`."""
         ports: dict[str, int] = {}
-        for control in self._target.get_controls():
+        for control in self.target.get_controls():
             prefixes = {name.partition("/")[2]: name for name in client_activity.start_tracking([control])}
             with suppress(ControlError, KeyError):  # the broker has just stopped
                 for client in control.call("clients"):
@@ -143,7 +171,7 @@ class Reading:
         return ports
 
     def _describe_groups(self, names: Iterable[str]) -> list[Group]:
-        connection, groups = self._target.connect(), []
+        connection, groups = self.target.connect(), []
         for name in sorted(names):
             with suppress(RequestFailed):  # the group does not exist yet
                 groups.append(connection.run(group_members.group(connection.client, name)))
@@ -155,7 +183,7 @@ class Reading:
 
     def _were_fetched_again(self, partitions: set[Partition]) -> bool:
         """Return whether each partition was in a fetch that began after the groups were first seen to be stable."""
-        connections = client_activity.connections(self._target.get_controls())
+        connections = client_activity.connections(self.target.get_controls())
         if connections is None:
             return False
         if self._fetches_at_rebalance is None:
@@ -167,7 +195,7 @@ class Reading:
         """Describe what the program has done instead of reading its topics."""
         if not self._connections:
             return (
-                f"it never connected to {self._target.bootstrap_servers}, or sent no valid request. It gets that "
+                f"it never connected to {self.target.bootstrap_servers}, or sent no valid request. It gets that "
                 "address in KAFKA_BOOTSTRAP_SERVERS: if it reads another variable, set that one with env="
             )
         reads = {topic for each in self._connections for topic in each.reads}

@@ -9,6 +9,7 @@ from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.owners import Kind, Owner, owners
 from blumfeld.testing.services.command import Path, Variables, Words, parse_command
 from blumfeld.testing.services.program import STOP_TIMEOUT_S, Program
+from blumfeld.testing.services.verdict import judge
 
 if TYPE_CHECKING:
     from blumfeld.testing.helpers.arguments import Seconds
@@ -41,10 +42,10 @@ def run(
 class RunningService:
     """A program that `Cluster.run` or `Kafka.run` has started, with all the processes that it creates.
 
-    As a context manager, it stops the program at the end of the block.
+    As a context manager, it stops the program at the end of the block. In a test, it first waits for `kafka_quiet`.
 
     An exit with a code other than 0 is a failure, unless `stop` or `kill` caused it or `wait` has returned it. After a
-    failure, the waits and assertions of `Kafka` raise `ServiceFailed`.
+    failure, the waits and assertions of `Kafka` raise `ServiceFailed`. With `kafka_quiet`, so does the end of the test.
     """
 
     def __init__(self, program: Program) -> None:
@@ -111,6 +112,11 @@ class RunningService:
         self._block_owner = owners.current
         return self
 
-    def __exit__(self, *exc: object) -> None:
-        self._block_owner = None
-        self._program.close()
+    def __exit__(self, kind: object = None, error: BaseException | None = None, traceback: object = None) -> None:
+        __tracebackhide__ = True
+        owner, self._block_owner = self._block_owner, None
+        try:
+            if owner is owners.current and owners.is_in_test:
+                judge(owners.current, [self._program], error)
+        finally:
+            self._program.close()

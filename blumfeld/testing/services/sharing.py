@@ -5,8 +5,7 @@ Programs are found by the address of their cluster, so that every client of that
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.testing.helpers.owners import Kind, Owner, owners
@@ -52,9 +51,11 @@ def end_owner(owner: Owner) -> None:
     """
     owner.has_ended = True
     owner.cleanup.close()
-    for program in list(programs):
+    for program in programs.copy():  # `discard` can change the list
         if program.owner.has_ended and not program.is_running():
             program.discard()
+        if owners.current.kind is Kind.RUN:
+            program.note_missed_failure()
     if owners.current.kind is Kind.RUN:  # no report needs their output any more
         programs[:] = [program for program in programs if program.state is not State.CLOSED]
 
@@ -66,18 +67,3 @@ def stop_programs(cluster: ClusterState) -> None:
             if program.cluster is cluster:
                 is_shared = owners.is_in_test and program.owner is not owners.current
                 stack.callback(program.stop if is_shared else program.discard)
-
-
-@contextmanager
-def isolated_block(
-    get_servers: Callable[[], str], isolate: Callable[[], AbstractContextManager[None]]
-) -> Iterator[None]:
-    """Run a block of `Cluster.isolated` as a test, whose programs end before the cleanup of `isolate`.
-
-    As a decorator, the result runs once for each call, so it must create its own isolation each time.
-    """
-    with isolate(), ExitStack() as stack:
-        begin_test(get_servers())
-        stack.callback(end_owner, owner := Owner(Kind.TEST))
-        stack.enter_context(owners.running(owner))
-        yield

@@ -41,6 +41,12 @@ class Target:
         brokers = self.cluster.brokers.values() if self.cluster else ()
         return [broker.control for broker in brokers if broker.is_running and not broker.is_paused]
 
+    def has_faults(self) -> bool:
+        """Return whether a broker is unavailable or injects faults now."""
+        assert self.cluster is not None
+        active = (found for name in ("faults", "cluster-faults", "chaos") for found in self.cluster.call_brokers(name))
+        return not self.cluster.is_serving or any(active)
+
     def variables(self, command: Command, directory: str) -> dict[str, str]:
         """Return the variables of a start, and write the files that they name into `directory`."""
         from blumfeld.launch.processes.client_tools import install_client_tools

@@ -1,0 +1,83 @@
+"""End a test, or a block of one: wait for `kafka_quiet`, and then judge the programs that it has used.
+
+The wait is a fixed time, because neither a program's CPU use nor its client shows that it has finished a record.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from blumfeld.env.unpatched import sleep
+from blumfeld.testing.helpers.notices import note
+from blumfeld.testing.helpers.owners import Kind, Owner, now_ms, owners
+from blumfeld.testing.services import sharing
+from blumfeld.testing.services.failure import ServiceFailed
+
+if TYPE_CHECKING:
+    from blumfeld.testing.services.program import Program
+
+
+def judge(test: Owner, programs: Sequence[Program], error: BaseException | None) -> None:
+    """If a test has `kafka_quiet`, wait for its programs. Raise their new failures, unless it already has an error."""
+    __tracebackhide__ = True
+    if test.has_finished or not test.settings.quiet_s or isinstance(error, KeyboardInterrupt):
+        return
+    sleep(test.settings.quiet_s)
+    owners.last_wait_ms = now_ms()
+    for program in programs:
+        program.end_if_not_reading()
+    if error is None and (failures := [found for each in programs if (found := each.take_unraised_failure())]):
+        raise ServiceFailed("\n".join(failures))
+
+
+def finish_test(test: Owner, error: BaseException | None, bootstrap_servers: str | None = None) -> None:
+    """Judge a test whose body has ended, with the programs of one cluster or of all. Further calls do nothing."""
+    __tracebackhide__ = True
+    try:
+        judge(test, sharing.used_programs(bootstrap_servers), error)
+    finally:
+        test.has_finished = True
+
+
+def note_doubts(test: Owner, programs: Sequence[Program], *, has_passed: bool) -> None:
+    """After a test's teardown, note why it may have passed by mistake."""
+    for program in programs:
+        if (lines := program.output.take_background_error()) and has_passed:
+            problem = f"it passed, but a thread or task of {program.command.name} ended with an exception:"
+            note("\n  ".join([problem, *lines]), "background exception")
+    if has_passed and programs and test.settings.quiet_s is None:
+        note(
+            f"it passed without waiting for {programs[0].command.name}, so a late record or a crash can go unnoticed. "
+            "Set kafka_quiet to the longest time that the service needs for one record, such as 0.2 (seconds), or to 0 "
+            "to silence this note.",
+            "kafka_quiet",
+        )
+
+
+@contextmanager
+def isolated_block(
+    get_servers: Callable[[], str], isolate: Callable[[], AbstractContextManager[None]], quiet_s: float | None
+) -> Iterator[None]:
+    """Run a block of `Cluster.isolated` as a test, whose programs end before the cleanup of `isolate`.
+
+    As a decorator, the result runs once for each call, so it must create its own isolation each time.
+    """
+    __tracebackhide__ = True
+    outer, test = owners.current, Owner(Kind.TEST)
+    if quiet_s is not None:
+        test.settings = replace(outer.settings, quiet_s=quiet_s)
+        if owners.is_in_test and outer.settings.quiet_s is None:  # the enclosing test needs no note about the option
+            outer.settings = replace(outer.settings, quiet_s=0)
+    with isolate(), ExitStack() as stack:
+        stack.callback(sharing.end_owner, test)
+        stack.enter_context(owners.running(test))
+        sharing.begin_test(get_servers())
+        try:
+            yield
+        except BaseException as error:
+            finish_test(test, error, get_servers())
+            raise
+        finish_test(test, None, get_servers())
