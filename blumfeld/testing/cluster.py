@@ -638,6 +638,7 @@ class Cluster:
         command: Words,
         *,
         reads: str | Iterable[str] | None = None,
+        port: int | None = None,
         env: Variables | None = None,
         cwd: str | os.PathLike[str] | None = None,
         timeout: Seconds | None = None,
@@ -645,16 +646,18 @@ class Cluster:
         """Start a program in any language, with the variables of `blumfeld run`, such as `KAFKA_BOOTSTRAP_SERVERS`.
 
         The program runs until its `with` block ends, or until it or the cluster is stopped. If it fails, the waits and
-        assertions of `kafka` fail at once. If it has `reads` and has ended without failing, it is restarted before the
-        next test that shares it.
+        assertions of `kafka` fail at once. If it has `reads` or `port` and has ended without failing, it is restarted
+        before the next test that shares it.
 
         Args:
             command: A list of words, or a string that is split without a shell. `python` is the tests' interpreter.
             reads: One topic or several. Missing ones are created, and the call returns once the program fetches them
                 from a valid position, so that a consumer that starts at `latest` misses no record.
+            port: A port on which the program listens. The call returns once it accepts a connection on localhost.
             env: Additional environment variables. None removes a variable.
             cwd: The program's working directory. The default is the current one.
-            timeout: How long to wait for `reads`, in seconds or as a timedelta. The default is `timeout_s`.
+            timeout: How long to wait for `reads` and `port`, in seconds or as a timedelta. The default is 60 seconds,
+                or `timeout_s` if that was given.
 
         Returns:
             The running program, which is a context manager.
@@ -662,15 +665,17 @@ class Cluster:
         Raises:
             FileNotFoundError: If the program or `cwd` does not exist.
             ValueError: If the command needs a shell.
-            ServiceFailed: If the program ends before it reads the topics.
-            TimeoutError: If it does not read them in time. The message says what it did instead.
+            RuntimeError: If `port` accepts connections before the start.
+            ServiceFailed: If the program ends before it is ready.
+            TimeoutError: If it is not ready in time. The message says what it did instead.
         """
         __tracebackhide__ = True
         from blumfeld.testing.services import service
+        from blumfeld.testing.services.command import parse_command
 
-        limit_s = self._kit_state.timeout_s if timeout is None else arguments.seconds("timeout", timeout)
+        limit = self._kit_state.timeout_s if timeout is None else timeout
         target = self._service_target(lambda: self._kit_state.registry)
-        return service.run(target, command, reads, env, cwd, limit_s, ends_with_owner=False)
+        return service.run(target, parse_command(command, reads, env, cwd, port), limit, ends_with_owner=False)
 
     def _service_target(self, get_registry: Callable[[], SchemaRegistry | None]) -> Target:
         from blumfeld.testing.services.target import Target

@@ -74,6 +74,7 @@ class ClusterState:
         """Leave the restarts and broker warnings of earlier tests out of the next failure report."""
         self.restarted.clear()
         self.scope.missed_commit = None
+        self.scope.topics_checked_for_schemas.clear()
         for broker in self.brokers.values():
             path = broker.process.log_file
             self.log_starts[broker.id] = os.path.getsize(path) if os.path.exists(path) else 0

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Callable, Coroutine, Mapping
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from blumfeld.client.consumer.consumer import LATEST, Consumer
@@ -45,6 +46,7 @@ class Connection:
         checks: The functions that every wait and assertion calls. One raises an error if the test cannot pass any more.
         read_topics: The topics that were consumed or searched by an assertion.
         written_topics: The topics that were produced to.
+        session_start: For the client of `kafka_session`, the context in which it starts an external cluster's programs.
     """
 
     def __init__(self, env: Env, client: ClusterClient, run: Runner, timeout_s: float) -> None:
@@ -58,6 +60,12 @@ class Connection:
         self.view = View()
         self.read_topics: set[str] = set()
         self.written_topics: set[str] = set()
+        self.session_start: Callable[[], AbstractContextManager[None]] | None = None
+
+    @property
+    def accepts_existing_topics(self) -> bool:
+        """Whether this client's topics can be left from an earlier test or run."""
+        return self.view.hides or self.session_start is not None
 
     def check(self) -> None:
         """Raise an error if the test cannot pass any more."""

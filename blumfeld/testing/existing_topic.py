@@ -35,8 +35,9 @@ async def require_settings(
         raise RequestFailed(
             ErrorCode.TOPIC_ALREADY_EXISTS,
             f"creating topic {name}",
-            f"the topic has {', and '.join(differences)}. Topics stay between tests in the isolation mode records, so "
-            "create it before any client uses it, as in a seed file, or use another name",
+            f"the topic has {', and '.join(differences)}. Topics stay between tests in the isolation mode records, and "
+            "between runs on an external cluster, so create it before any client uses it, as in a seed file, or "
+            "use another name",
         )
 
 

@@ -12,6 +12,7 @@ from blumfeld.client.consumer.consumer import EARLIEST
 from blumfeld.client.errors import ClientError
 from blumfeld.client.groups import SHARE, Summary
 from blumfeld.control.client import ControlError
+from blumfeld.control.client_activity import has_had_clients
 from blumfeld.env.unpatched import real_time
 from blumfeld.launch.processes.broker_warnings import find_warnings
 from blumfeld.rpc.errors import UnsupportedByPeer
@@ -32,6 +33,11 @@ MAX_RECORDS: Final = 5
 MAX_GROUPS: Final = 10
 MAX_TRANSACTIONS: Final = 10
 MAX_REQUESTS: Final = 20
+_NO_REQUESTS: Final = "no client requests were logged (requests from blumfeld.testing are not shown)"
+_NO_CLIENTS: Final = (
+    "no other client has connected to this cluster: if the service reads its address at import, name its variables in "
+    "the ini option blumfeld_env"
+)
 _POLLING_APIS: Final = ("FETCH", "SHARE_FETCH", "GET_TELEMETRY_SUBSCRIPTIONS", "PUSH_TELEMETRY")
 
 
@@ -154,8 +160,10 @@ def _requests(cluster: Cluster) -> Iterable[str]:
         for broker in cluster.brokers.values()
         if broker.id in cluster.isolation_steps.state.restarted or not broker.is_running
     ]
+    if not found and not gaps and has_had_clients(cluster.isolation_steps.state.controls()) is False:
+        return [_NO_REQUESTS, _NO_CLIENTS]
     if not found:
-        return gaps or ["no client requests were logged (requests from blumfeld.testing are not shown)"]
+        return gaps or [_NO_REQUESTS]
     routine = Counter(f"{request.api} by {request.client_id}" for request in found if _is_routine(request))
     found = [request for request in found if not _is_routine(request)]
     lines = []

@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-DEFAULT_TIMEOUT_S = 15.0
+DEFAULT_TIMEOUT_S: float = arguments.DefaultSeconds(15.0)
 ASSERTION_TIMEOUT_S = 5.0
 ABSENCE_TIMEOUT_S = 1.0
 
@@ -135,6 +135,7 @@ class Kafka:
             self._kit_connection.scope,
             self._kit_connection.view,
         )
+        client._kit_connection.session_start = self._kit_connection.session_start
         return client
 
     @property
@@ -207,29 +208,36 @@ class Kafka:
         command: Words,
         *,
         reads: str | Iterable[str] | None = None,
+        port: int | None = None,
         env: Variables | None = None,
         cwd: str | os.PathLike[str] | None = None,
         timeout: Seconds | None = None,
     ) -> RunningService:
         """Start a program as `Cluster.run` does, and stop it at the end of the test.
 
-        It takes the same arguments, and `timeout` defaults to this client's `timeout_s`. `reads` needs brokers that the
-        test controls, so under `--kafka` it skips the test.
+        It takes the same arguments. Called in a fixture with a wider scope, it stops the program with that fixture.
+        Under `--kafka`, `reads` works on `kafka_session`, and skips the test on `kafka`.
 
         Returns:
             The running program.
         """
         __tracebackhide__ = True
         from blumfeld.testing.services import service
+        from blumfeld.testing.services.command import parse_command
         from blumfeld.testing.services.target import Target
 
         cluster = self._controlled
         if cluster is not None and cluster.bootstrap_servers == self.bootstrap_servers:  # a project can override it
             target = cluster._service_target(lambda: self._registry or cluster._kit_state.registry)
         else:
-            target = Target(self.bootstrap_servers, lambda: self._kit_connection, lambda: self._registry)
-        limit_s = self._timeout_s if timeout is None else arguments.seconds("timeout", timeout)
-        return service.run(target, command, reads, env, cwd, limit_s, ends_with_owner=True)
+            target = Target(
+                self.bootstrap_servers,
+                lambda: self._kit_connection,
+                lambda: self._registry,
+                external_start=self._kit_connection.session_start,
+            )
+        limit = self._timeout_s if timeout is None else timeout
+        return service.run(target, parse_command(command, reads, env, cwd, port), limit, ends_with_owner=True)
 
     # --- Topics ---
 
@@ -243,7 +251,8 @@ class Kafka:
     ) -> str:
         """Create a topic and wait until all of its partitions have a leader.
 
-        In the isolation mode `records`, an existing topic is accepted if it matches the arguments that are given.
+        In the isolation mode `records`, and on `kafka_session`, an existing topic is accepted if it matches the
+        arguments that are given.
 
         Args:
             name: The topic's name. The default is a unique name.
@@ -264,7 +273,7 @@ class Kafka:
         try:
             self._run(self._cluster.create_topic(name, 1 if count is None else count, replicas, configs))
         except RequestFailed as error:
-            if error.code != ErrorCode.TOPIC_ALREADY_EXISTS or not self._kit_connection.view.hides:
+            if error.code != ErrorCode.TOPIC_ALREADY_EXISTS or not self._kit_connection.accepts_existing_topics:
                 raise
             from blumfeld.testing.existing_topic import require_settings
 
@@ -450,6 +459,10 @@ class Kafka:
     def _to_wire(self, topic: str, messages: Sequence[Message | WireMessage]) -> list[WireMessage]:
         if self._registry is not None:
             messages = self._registry._encode_messages(topic, messages)
+        elif self._kit_connection.cluster and self._kit_connection.cluster.registry:
+            from blumfeld.testing.unused_schemas import note_unused_schema
+
+            note_unused_schema(self._kit_connection, topic, messages)
         encoded = [arguments.to_wire_message(message) for message in messages]
         self._kit_connection.written_topics.add(topic)
         self._kit_connection.view.on_producing(message.timestamp for message in encoded)

@@ -360,6 +360,7 @@ def _configured_broker(request: pytest.FixtureRequest) -> Cluster | None:
 
 @pytest.fixture(scope="session")
 def _kafka_session(request: pytest.FixtureRequest) -> Iterator[Kafka]:
+    """Yield the client that the `kafka` fixture prepares again for each test."""
     from blumfeld.client.errors import ClientError
     from blumfeld.testing.kafka import DEFAULT_TIMEOUT_S, Kafka
 
@@ -376,6 +377,47 @@ def _kafka_session(request: pytest.FixtureRequest) -> Iterator[Kafka]:
             except ClientError as error:
                 pytest.fail(f"--kafka {kafka.bootstrap_servers}: {error}", pytrace=False)
         yield kafka
+
+
+@pytest.fixture(scope="session")
+def blumfeld_session(request: pytest.FixtureRequest, _kafka_session: Kafka) -> Iterator[Kafka]:
+    """A `Kafka` client for fixtures of any scope, on the shared broker or on the cluster of `--kafka`.
+
+    Start shared services and create their topics with it. Its `topic` accepts an existing topic that matches. On an
+    external cluster, it deletes nothing and removes no group member.
+    """
+    from blumfeld.testing.kafka import Kafka, connection_of
+
+    servers = _kafka_session.bootstrap_servers
+    broker = (
+        short_names.fixture_value(request, "blumfeld_broker") if request.config.option.blumfeld == BUILTIN else None
+    )
+    if broker and broker.bootstrap_servers == servers:  # a project can override the address
+        kafka = broker.kafka.with_timeout(timeout_s=connection_of(broker.kafka).timeout_s)
+    else:
+        kafka = Kafka(servers)
+    with kafka:
+        kafka.registry = _external_registry(request.config) or kafka.registry
+        request.config.stash[ISOLATION].attach_session(kafka)
+        yield kafka
+
+
+def _external_registry(config: pytest.Config) -> SchemaRegistry | None:
+    """Return a client for the registry of `--kafka-registry` or its default, if there is one."""
+    from blumfeld.launch.processes import registry_environment as variables
+
+    option = config.option
+    url = option.blumfeld_registry or (os.environ.get(variables.URL) if option.blumfeld != BUILTIN else None)
+    if not url:
+        return None
+    from blumfeld.testing.registry import SchemaRegistry
+
+    return SchemaRegistry(
+        url,
+        user_info=os.environ.get(variables.USER_INFO),
+        ca_file=os.environ.get(variables.CA_FILE),
+        cert_file=os.environ.get(variables.CERT_FILE),
+    )
 
 
 @pytest.fixture
@@ -401,29 +443,22 @@ def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> 
 def blumfeld_registry(request: pytest.FixtureRequest) -> Iterator[SchemaRegistry]:
     """A `SchemaRegistry` client. In a test that uses it, the `kafka` fixture encodes and decodes records with schemas.
 
-    The test's changes to the registry are undone afterwards, but its schema IDs still resolve. If `--kafka-registry`
-    names an external registry, the cleanup only deletes the subjects that this client's `register` method created.
+    Under `topics` and `reset`, the test's changes to the registry are undone afterwards, but its schema IDs still
+    resolve. Under `records`, the schemas stay. If `--kafka-registry` names an external registry, the cleanup only
+    deletes the subjects that this client's `register` method created.
     """
-    from blumfeld.launch.processes import registry_environment as variables
-    from blumfeld.testing.registry import SchemaRegistry, deleting_new_subjects
+    from blumfeld.testing.registry import deleting_new_subjects
 
     kafka: Kafka = short_names.fixture_value(request, "blumfeld")
-    option = request.config.option
-    url = option.blumfeld_registry or (os.environ.get(variables.URL) if option.blumfeld != BUILTIN else None)
-    if not url:
-        if option.blumfeld != BUILTIN:
+    if (registry := _external_registry(request.config)) is None:
+        if request.config.option.blumfeld != BUILTIN:
             reason = "the external cluster given by --kafka has no schema registry: add --kafka-registry URL"
             pytest.skip(options.respell(request.config, reason))
         kafka.registry = registry = kafka.cluster.start_registry()
         registry.subjects()  # otherwise it could return deleted schemas by ID for up to a second
         yield registry
         return
-    kafka.registry = registry = SchemaRegistry(
-        url,
-        user_info=os.environ.get(variables.USER_INFO),
-        ca_file=os.environ.get(variables.CA_FILE),
-        cert_file=os.environ.get(variables.CERT_FILE),
-    )
+    kafka.registry = registry
     with deleting_new_subjects(registry):
         yield registry
 

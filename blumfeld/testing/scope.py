@@ -18,7 +18,9 @@ class Scope:
 
     Attributes:
         missed_commit: The last commit that an assertion or wait gave up on, for the failure report.
+        topics_checked_for_schemas: The topics for which `note_unused_schema` has asked the registry.
     """
 
     def __init__(self) -> None:
         self.missed_commit: MissedCommit | None = None
+        self.topics_checked_for_schemas: set[str] = set()

@@ -31,7 +31,7 @@ SYSTEM_FOLDERS = (
 BROKER_FIXTURES = frozenset(
     f"{prefix}{suffix}"
     for prefix in ("kafka", "blumfeld")
-    for suffix in ("", "_bootstrap_servers", "_broker", "_clients", "_cluster", "_registry", "_topic")
+    for suffix in ("", "_bootstrap_servers", "_broker", "_clients", "_cluster", "_registry", "_session", "_topic")
 )
 PROCESS_STARTERS = ((subprocess.Popen, "__init__"), (os, "fork"), (socket, "send_fds"))
 """The last one sends a request to a fork server."""

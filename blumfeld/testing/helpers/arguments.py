@@ -149,6 +149,10 @@ def timestamp(argument: object) -> int:
     raise TypeError(f"timestamp: expected a datetime or Unix milliseconds as int, got {_describe(argument)}")
 
 
+class DefaultSeconds(float):
+    """A time that the user has not chosen."""
+
+
 def seconds(label: str, argument: object) -> float:
     """Convert a number or a timedelta to seconds."""
     if isinstance(argument, timedelta):

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from typing import Any, Final
+from typing import IO, Any, Final
 
 from blumfeld.env.unpatched import wall_time
 
@@ -39,11 +39,13 @@ class Settings:
         variables: Returns the variables of `blumfeld_env` for a cluster's address and its `SchemaRegistry`.
         skip_if_external: Skips the current test if the run uses an external cluster.
         quiet_s: The value of `kafka_quiet`, or None if it is not set.
+        echo: The file that gets the output of programs as it is written.
     """
 
     variables: Callable[[str, Any], Mapping[str, str]] = lambda servers, registry: {}
     skip_if_external: Callable[[], None] = lambda: None
     quiet_s: float | None = None
+    echo: IO[bytes] | None = None
 
 
 @dataclass(eq=False)

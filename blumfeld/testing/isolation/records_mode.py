@@ -133,6 +133,14 @@ class RecordsMode(Mode):
         with suppress(IsolationFailed):
             self.keep_records()
 
+    @contextmanager
+    def hiding_new_records(self) -> Iterator[None]:
+        """Hide what is written during a block outside a test. A service that starts there can replay old input."""
+        if owners.is_in_fixture:
+            self.keep_records()
+        yield
+        self._advance_view(self._find_changes())
+
     def keep_records(self, topics: Collection[str] | None = None) -> None:
         """Count the new records of these topics, or of all topics, as seeded."""
         changed = self._find_changes()
@@ -212,12 +220,15 @@ class RecordsMode(Mode):
     def _remove_records(self, *, is_thorough: bool) -> None:
         """Advance the view. With `is_thorough`, also repeat the deletion, which a new replica has missed."""
         written, self._written = self._find_changes() | self._written, set()
+        self._advance_view(written)
+        if written or is_thorough:
+            self._delete_old_records()
+
+    def _advance_view(self, written: set[tuple[TopicKey, int]]) -> None:
         for key, partition in written:
             self.view.starts.setdefault(key, {})[partition] = self._ends[key][partition]
         self._lost_seeds.update(key for key, _ in self._seeded & written)
         self._seeded -= written
-        if written or is_thorough:
-            self._delete_old_records()
 
     def _delete_old_records(self) -> None:
         for control in self._controls() if self._controls else ():

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Generator, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
@@ -30,6 +30,7 @@ from blumfeld.testing.pytest_support.unisolated_tests import note_unisolated_tes
 if TYPE_CHECKING:
     from blumfeld.testing.cluster import Cluster
     from blumfeld.testing.cluster_state import ClusterState
+    from blumfeld.testing.connection import Connection
     from blumfeld.testing.isolation.cluster_isolation import Isolation
     from blumfeld.testing.isolation.records_mode import RecordsMode
     from blumfeld.testing.kafka import Kafka
@@ -88,6 +89,8 @@ class SharedClusters:
         """The latest tests that requested none of the fixtures with their periods, if there is such a broker."""
         self._external: RecordsMode | None = None
         """The mode `records` for an external cluster, once a test has used it."""
+        self._session: Connection | None = None
+        """The connection of `kafka_session`, if its cluster is external."""
 
     @property
     def states(self) -> list[ClusterState]:
@@ -141,14 +144,31 @@ class SharedClusters:
 
         kafka = Kafka(servers)
         self._external = RecordsMode(connection_of(kafka).view, lambda: nullcontext(connection_of(kafka)))
+        if self._session:
+            self._session.view = self._external.view
         add_cleanup(end)
         with _failing_test():
             self._external.prepare(Circumstances(follows_test=False))
 
+    def attach_session(self, kafka: Kafka) -> None:
+        """Make a client that of `kafka_session`, which sees the same records as `kafka`."""
+        from blumfeld.testing.kafka import connection_of
+
+        connection = connection_of(kafka)
+        connection.session_start = self._external_start
+        self._session = connection if connection.cluster is None else None
+        if self._session and self._external:
+            self._session.view = self._external.view
+
+    def _external_start(self) -> AbstractContextManager[None]:
+        is_outside_test = owners.is_in_fixture or self._test.began_ms is None
+        return self._external.hiding_new_records() if self._external and is_outside_test else nullcontext()
+
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         """Prepare the clusters before pytest's own hook sets up the test's fixtures."""
         is_covered = self._early is not None and marks.isolation(item) == RECORDS
-        if is_covered or not _SHARING_FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
+        has_session = "blumfeld_session" in short_names.requested(item, autouse=True)  # projects also use that name
+        if is_covered or has_session or not _SHARING_FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
             self.prepare(item)
 
     @real_files()

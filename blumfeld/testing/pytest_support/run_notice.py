@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from blumfeld.testing.pytest_support.summary import SummarySection
 
 _READY_FILE_VARIABLE: Final = "BLUMFELD_READY_FILE"
+_SKIP_REASON: Final = "cannot use the external cluster"
 _SERVERS_VARIABLE: Final = "KAFKA_BOOTSTRAP_SERVERS"
 
 
@@ -50,7 +51,7 @@ def configure(config: pytest.Config, notes: SummarySection) -> None:
 
 
 class _Note:
-    """The pytest plugin that adds a note once a test uses a cluster."""
+    """The pytest plugin that adds a note once a test uses a cluster, and counts the tests that cannot use it."""
 
     def __init__(self, text: str, notes: SummarySection) -> None:
         self._text = text
@@ -61,3 +62,12 @@ class _Note:
         is_own = fixturedef.func.__module__ == "blumfeld.testing.plugin"
         if is_own and fixturedef.argname.startswith("blumfeld") and fixturedef.argname != "blumfeld_group":
             self._notes.add_once(self._text)
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_terminal_summary(self, terminalreporter: Any, config: pytest.Config) -> None:
+        if count := sum(_SKIP_REASON in str(report.longrepr) for report in terminalreporter.stats.get("skipped", ())):
+            text = (
+                f"--kafka skipped {count} test(s) that need the plugin's own brokers. If such a test only runs a "
+                "service or creates topics, use the fixture kafka_session instead of kafka_broker and kafka.run."
+            )
+            self._notes.add_once(options.respell(config, text))

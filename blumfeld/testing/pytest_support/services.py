@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Generator, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
@@ -37,6 +38,8 @@ class Services:
         settings = Settings(
             config.stash[SHARED_BROKER].variables_for, self._skip_if_external, marks.default_quiet_s(config)
         )
+        if getattr(config.option, "capture", "no") == "no":  # a copy of the descriptor, which `capfd` does not capture
+            settings = replace(settings, echo=run_end.enter_context(os.fdopen(os.dup(1), "wb", buffering=0)))
         run_end.enter_context(owners.running(Owner(Kind.RUN, settings)))
         config.add_cleanup(run_end.close)
         notices.absence_observers.append(self._on_absence)

@@ -18,6 +18,7 @@ Path: TypeAlias = str | os.PathLike[str]
 Words: TypeAlias = Path | Sequence[Path | int]
 Variables: TypeAlias = Mapping[str, ConfigValue | None]
 
+MAX_PORT: Final = 65535
 _QUOTED: Final = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.""")
 _OPERATOR: Final = re.compile(r"\|\|?|&&?|;|[\d&]?>>?(?:&\d|[\w/.]+)?|<")
 _ASSIGNMENT: Final = re.compile(r"[A-Za-z_]\w*=")
@@ -39,11 +40,12 @@ class Command:
     cwd: str
     inherited: dict[str, str]
     variables: dict[str, str | None]
+    port: int | None
 
 
 @real_files()
 def parse_command(
-    command: Words, reads: str | Iterable[str] | None, env: Variables | None, cwd: Path | None
+    command: Words, reads: str | Iterable[str] | None, env: Variables | None, cwd: Path | None, port: int | None = None
 ) -> Command:
     """Convert the arguments of `run`. Raises TypeError, ValueError or FileNotFoundError."""
     words = _words(command)
@@ -57,7 +59,11 @@ def parse_command(
         raise FileNotFoundError(f"cwd: there is no directory {directory}")
     topics = reads if isinstance(reads, Iterable) and not isinstance(reads, str | bytes) else [reads]
     names = [] if reads is None else [arguments.text("reads", topic) for topic in topics]
-    return Command(f"`{_shorten(name)}`", words, list(dict.fromkeys(names)), directory, dict(os.environ), _env(env))
+    if port is not None and not 0 < arguments.number("port", port) <= MAX_PORT:
+        raise ValueError(f"port: expected the port on which the program listens, from 1 to {MAX_PORT}, got {port}")
+    return Command(
+        f"`{_shorten(name)}`", words, list(dict.fromkeys(names)), directory, dict(os.environ), _env(env), port
+    )
 
 
 def _shorten(name: str, limit: int = 200) -> str:

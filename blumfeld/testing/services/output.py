@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import threading
+from contextlib import suppress
 from io import BufferedReader
 from itertools import islice
 from typing import IO, Final, cast
@@ -20,11 +21,15 @@ _BACKGROUND_ERROR: Final = re.compile(r"Exception in thread|Task exception was n
 class Output:
     """The last `MAX_BYTES` that all starts of a program have written.
 
+    Args:
+        echo: An unbuffered file that also gets the output.
+
     Attributes:
         end: The number of bytes that were written so far, which is the position of the next one.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, echo: IO[bytes] | None = None) -> None:
+        self._echo = echo
         self.end = 0
         self._searched = 0
         self._data = bytearray()
@@ -38,6 +43,9 @@ class Output:
                     self._data += chunk
                     del self._data[:-MAX_BYTES]
                     self.end += len(chunk)
+                if self._echo:
+                    with suppress(OSError, ValueError):  # the terminal or the file is closed
+                        self._echo.write(chunk)
 
     def text(self, start: int = 0) -> str:
         """Return the output from a position on. Bytes that are not UTF-8 are replaced."""

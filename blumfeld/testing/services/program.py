@@ -18,12 +18,14 @@ from blumfeld.control import client_activity
 from blumfeld.env.unpatched import real_files
 from blumfeld.testing.helpers.notices import note
 from blumfeld.testing.helpers.owners import Kind, owners
-from blumfeld.testing.helpers.polling import blocked_loop_hint, poll
+from blumfeld.testing.helpers.polling import blocked_loop_hint, now_s, poll
+from blumfeld.testing.services.assignment import Assignment
 from blumfeld.testing.services.command import Command
-from blumfeld.testing.services.consumer_checks import DEAD_CONSUMER, has_dead_consumer
+from blumfeld.testing.services.consumer_checks import DEAD_CONSUMER, has_dead_consumer, wait_for_disconnection
 from blumfeld.testing.services.failure import ServiceFailed
 from blumfeld.testing.services.lifecycle import ALIVE, FAILURES, TRANSITIONS, UNRAISED, Event, State
 from blumfeld.testing.services.output import Output
+from blumfeld.testing.services.readiness import Condition, Listening
 from blumfeld.testing.services.reading import Reading
 from blumfeld.testing.services.sharing import programs
 from blumfeld.testing.services.target import Target
@@ -46,16 +48,17 @@ class Program:
 
     Attributes:
         owner: The owner whose code called `run`.
+        assignment: The latest start's members on an external cluster.
         failure: In the states of `FAILURES`, the description of the failure.
     """
 
-    def __init__(self, command: Command, target: Target, timeout_s: float) -> None:
+    def __init__(self, command: Command, target: Target, timeout_s: float, start_timeout_s: float) -> None:
         self.command = command
         self.target = target
         self.bootstrap_servers = target.bootstrap_servers
         self.cluster = target.cluster
         self.owner = owners.current
-        self.output = Output()
+        self.output = Output(self.owner.settings.echo)
         self.state = State.STOPPED
         self.failure = ""
         self._missed_failure = ""
@@ -64,12 +67,13 @@ class Program:
         self._ended_by = self.owner
         self._disruptions = 0
         """The count of disruptions at the last time at which the program is known to have recovered from them."""
-        self._timeout_s = timeout_s
+        self._timeout_s, self._start_timeout_s = timeout_s, start_timeout_s
         self._tree: ProcessTree | None = None
         """The processes of the latest start, until their end has been noticed."""
         self._cleanup = ExitStack()
         self._exit_code = 0
         self._reading: Reading | None = None
+        self.assignment: Assignment | None = None
         self._output_start = self._report_start = 0
         self._lock = threading.RLock()  # `kafka.aio` calls from several threads
 
@@ -84,51 +88,63 @@ class Program:
     # --- Starting ---
 
     def start(self) -> None:
-        """Start the program, and wait until it reads its topics. If that fails, no process is left."""
+        """Start the program, and wait until it is ready. If that fails, no process is left."""
         __tracebackhide__ = True
         if self.is_running():
             raise RuntimeError(f"{self.command.name} is still running: call stop() or kill() before start()")
-        if self.command.reads and self.cluster is None:
+        if self.command.reads and self.cluster is None and self.target.external_start is None:
             owners.current.settings.skip_if_external()
             raise RuntimeError(
                 f"reads: cannot observe the brokers at {self.bootstrap_servers}, because they are external to "
-                "this test: remove the argument, or call run() on a Cluster"
+                "this test: remove the argument, or call run() on a Cluster or on the fixture kafka_session"
             )
-        with _starting if self.command.reads else nullcontext():
-            controls = self.target.get_controls()
-            client_activity.start_tracking(controls)  # otherwise the brokers cannot tell that a member has departed
-            if self._reading is not None:
-                client_activity.remove_departed(controls)  # a broker may have been unavailable at the exit
-            self._reading = (
-                Reading(self.target, self.command.reads, self._foreign_ports) if self.command.reads else None
-            )
+        with _starting if self.command.reads else nullcontext(), (self.target.external_start or nullcontext)():
+            conditions = self._prepare_start()
             try:
                 self._launch()
-                if self._reading:
-                    self._wait_for(self._reading)
+                deadline_s = now_s() + self._start_timeout_s
+                for condition in conditions:
+                    self._wait_for(condition, deadline_s)
             except BaseException:
                 self._end(None)
                 self._apply(Event.RAISE)
                 raise
 
-    def resume_reading(self) -> None:
-        """Before a test, make the program read its topics again unless it has failed. An error becomes its failure."""
+    def _prepare_start(self) -> list[Condition]:
+        command, controls, is_restart = self.command, self.target.get_controls(), bool(self._status)
+        listening = Listening(command.port, self._start_timeout_s if is_restart else 0) if command.port else None
+        client_activity.start_tracking(controls)  # otherwise the brokers cannot tell that a member has departed
+        if is_restart and command.reads:
+            self._release_consumer()
+            client_activity.remove_departed(controls)  # a broker may have been unavailable at the exit
+        if command.reads and self.cluster:
+            self._reading = Reading(self.target, command.reads, self._ports)
+        elif command.reads:
+            self.assignment = Assignment(self.target.connect(), command.reads, self._other_members)
+        return [each for each in (self._reading, self.assignment, listening) if each]
+
+    def resume(self) -> None:
+        """Before a test, make a program with `reads` or `port` ready again. An error becomes its failure."""
         reading = self._reading
-        if reading is None or self.has_failed() or self.state is State.CLOSED:
+        if not (self.command.reads or self.command.port) or self.has_failed() or self.state is State.CLOSED:
             return
         try:
             if not self.target.get_controls():
                 self.target.start_brokers()
-            if self.is_running() and reading.begin_again_if_replaced() and not self._poll(reading):
-                self._end(STOP_TIMEOUT_S)  # its client has not noticed the new topic
+            if reading and self.is_running():
+                self._resume_reading(reading)
             if not self.is_running() and not self.has_failed():
                 self.start()
-            elif owners.current.settings.quiet_s and self._disruptions != owners.disruptions and not reading.has_left():
-                self._disruptions = owners.disruptions
         except Exception as error:  # noqa: BLE001  the test fails with it, instead of the setup
             self._end(None)
             if not self.has_failed():
                 self._fail(f"cannot restart {self.command.name}: {error}")
+
+    def _resume_reading(self, reading: Reading) -> None:
+        if reading.begin_again_if_replaced() and not self._poll(reading, self._timeout_s):
+            self._end(STOP_TIMEOUT_S)  # its client has not noticed the new topic
+        elif owners.current.settings.quiet_s and self._disruptions != owners.disruptions and not reading.has_left():
+            self._disruptions = owners.disruptions
 
     @real_files()
     def _launch(self) -> None:
@@ -156,23 +172,23 @@ class Program:
         if self not in programs:
             programs.append(self)
 
-    def _poll(self, reading: Reading) -> bool:
-        """Wait until the program reads its topics or has ended. Return False after a timeout."""
-        return poll(lambda: reading.is_complete() or not self.is_running(), self._timeout_s)
+    def _poll(self, condition: Condition, timeout_s: float) -> bool:
+        """Wait until the program meets a condition or has ended. Return False after a timeout."""
+        return poll(lambda: condition.is_complete() or not self.is_running(), timeout_s)
 
-    def _wait_for(self, reading: Reading) -> None:
+    def _wait_for(self, condition: Condition, deadline_s: float) -> None:
         __tracebackhide__ = True
-        topics = ", ".join(self.command.reads)
-        if self._poll(reading) and self.is_running():
-            return
-        if not self.is_running() and self._exit_code == 0 and reading.has_tried_all():
-            return  # a job has processed the existing records
-        if self.is_running():
-            problem = f"Timed out after {self._timeout_s:g} s waiting until {self.command.name} reads {topics}"
+        name = self.command.name
+        if not self._poll(condition, deadline_s - now_s()):
+            problem = f"Timed out after {self._start_timeout_s:g} s waiting until {name} {condition.goal}"
             self._end(None)
-            self._fail(self._with_last_lines(f"{problem}: {reading.describe()}"))
+            self._fail(
+                self._with_last_lines(f"{problem}: {condition.describe()}. Pass a longer timeout= if it starts slowly")
+            )
             raise TimeoutError(self.failure)
-        self._fail(self._with_last_lines(f"{self.command.name} {self.status()} before it was reading {topics}"))
+        if self.is_running() or (self._exit_code == 0 and condition.was_complete()):
+            return
+        self._fail(self._with_last_lines(f"{name} {self.status()} before it was {condition.activity}"))
         raise ServiceFailed(self.failure)
 
     @real_files()
@@ -181,9 +197,12 @@ class Program:
         return tree.local_ports() if (tree := self._tree) else set()
 
     @real_files()
-    def _foreign_ports(self) -> set[int]:
-        # Connections to different brokers can have the same local port.
-        return own_ports().union(*(each.local_ports() for each in programs if each is not self)) - self.local_ports()
+    def _ports(self) -> tuple[set[int], set[int]]:
+        return self.local_ports(), own_ports().union(*(each.local_ports() for each in programs if each is not self))
+
+    def _other_members(self) -> set[str]:
+        others = (each.assignment for each in programs if each is not self and each.is_running())
+        return {member for assignment in others if assignment for member in assignment.members}
 
     # --- Ending ---
 
@@ -251,9 +270,16 @@ class Program:
         """Stop the program for good. A failure that nothing has reported still fails the next wait or assertion."""
         self._end(STOP_TIMEOUT_S)
         self._apply(Event.CLOSE)
+        self._release_consumer()
         if self.state is State.CLOSED and owners.current.kind is Kind.RUN and self in programs:
             self.note_missed_failure()
             programs.remove(self)  # otherwise the end of the test does that, after its report
+
+    def _release_consumer(self) -> None:
+        """Check that an ended start has no consumer. `stop` does not, because its caller may end a container next."""
+        reading, self._reading = self._reading, None
+        if reading:
+            wait_for_disconnection(self.command.name, reading)
 
     def discard(self) -> None:
         """Stop the program for good, and note its failure if nothing has reported that."""

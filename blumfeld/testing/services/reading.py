@@ -21,18 +21,16 @@ Fetches cannot decide that, because a correct consumer pauses them while it work
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.client.admin import group_members
-from blumfeld.client.errors import RequestFailed
-from blumfeld.client.groups import Groups
 from blumfeld.control import client_activity
 from blumfeld.control.client import ControlError
 from blumfeld.env.printable import printable
-from blumfeld.env.unpatched import real_time
-from blumfeld.protocol.errors import ErrorCode
+from blumfeld.testing.helpers.polling import now_s
+from blumfeld.testing.services.inputs import active_groups, create_topics, describe_groups, format_names, member_ids
+from blumfeld.testing.services.readiness import Condition
 
 if TYPE_CHECKING:
     from blumfeld.client.admin.group_members import Group, Partition
@@ -40,23 +38,26 @@ if TYPE_CHECKING:
     from blumfeld.testing.services.target import Target
 
 SETTLE_S: Final = 2.0
-MAX_SHOWN_NAMES: Final = 10
 
 
-class Reading:
-    """The progress of one start of a program towards reading its topics. Create it just before that start.
+class Reading(Condition):
+    """The progress of one start of a program towards reading its topics.
 
     Args:
-        get_foreign_ports: A function that returns the local ports of this process and of the other programs.
+        get_ports: A function that returns the local ports of the program's processes, and then those of this process
+            and of the other programs.
     """
 
-    def __init__(self, target: Target, topics: Sequence[str], get_foreign_ports: Callable[[], set[int]]) -> None:
+    def __init__(
+        self, target: Target, topics: Sequence[str], get_ports: Callable[[], tuple[set[int], set[int]]]
+    ) -> None:
+        self.goal, self.activity = f"reads {', '.join(topics)}", f"reading {', '.join(topics)}"
         self.target = target
         self._topics = topics
-        self._get_foreign_ports = get_foreign_ports
-        self._topic_ids: dict[str, bytes] = {}
-        self._wanted: set[Partition] = set()
+        self._get_ports = get_ports
         self._is_own: dict[str, bool] = {}
+        self._detached: set[str] = set()
+        """The program's connections that none of its processes holds, such as those of a container."""
         self._connections: list[Connection] = []
         self._groups: list[Group] = []
         self._fetched: set[Partition] = set()
@@ -64,11 +65,8 @@ class Reading:
         self._fetches_at_rebalance: dict[str, int] | None = None
         self._groups_to_rejoin: set[str] = set()
         self._ready_groups: set[str] = set()
-        self._create_topics()
-        connection = target.connect()
-        listed = connection.run(Groups(connection.client).listed())
-        groups = self._describe_groups(group.group_id for group in listed if group.group_state != "Empty")
-        self._earlier_members = {member.id for group in groups for member in group.members}
+        self._topic_ids, self._wanted = create_topics(self.target.connect(), self._topics)
+        self._earlier_members = member_ids(active_groups(target.connect()))
         self._mark = client_activity.start_tracking(target.get_controls())
         if not self._mark:
             raise ControlError("reads: no broker can be observed: start the brokers, with blumfeld.control.port=0")
@@ -76,7 +74,7 @@ class Reading:
     def begin_again_if_replaced(self) -> bool:
         """Create the missing topics. If any topic has been replaced, discard the progress and return True."""
         earlier_ids = self._topic_ids
-        self._create_topics()
+        self._topic_ids, self._wanted = create_topics(self.target.connect(), self._topics)
         if self._topic_ids == earlier_ids:
             return False
         assigned = ((group, each.assignment) for group in self._groups for each in group.members)
@@ -84,27 +82,13 @@ class Reading:
         self._fetches_at_rebalance = None
         return True
 
-    def _create_topics(self) -> None:
-        connection = self.target.connect()
-        client, self._topic_ids, self._wanted = connection.client, {}, set()
-        for name in self._topics:
-            if connection.run(connection.is_unknown(name)):
-                try:
-                    connection.run(client.create_topic(name))
-                except RequestFailed as error:
-                    if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:  # a running client can create it first
-                        raise
-            topic = connection.run(client.topic(name, leading=()))
-            self._topic_ids[name] = topic.topic_id
-            self._wanted |= {(name, partition.partition_index) for partition in topic.partitions}
-
     def is_complete(self) -> bool:
         """Ask the brokers, and return whether the program reads all its topics."""
         self._observe()
         self._ready_groups = self._joined_groups()
         stable = {group.id for group in self._groups if group.state == "Stable"}
         if len(stable) < len(self._groups) or not self._groups_to_rejoin <= stable:
-            self._changed_s, self._fetches_at_rebalance = real_time.monotonic(), None
+            self._changed_s, self._fetches_at_rebalance = now_s(), None
             return False
         missing = self._wanted - self._fetched
         left_to_others = missing & self._assigned(is_own=False) - self._assigned(is_own=True)
@@ -115,10 +99,10 @@ class Reading:
         if not missing:
             return True
         has_begun = {topic for topic, _ in missing} <= {topic for topic, _ in self._fetched}
-        has_settled = real_time.monotonic() - self._changed_s >= SETTLE_S
+        has_settled = now_s() - self._changed_s >= SETTLE_S
         return has_begun and has_settled and missing.isdisjoint(self._assigned(is_own=True))
 
-    def has_tried_all(self) -> bool:
+    def was_complete(self) -> bool:
         """Return whether the program has fetched from each topic, also on connections that are now closed."""
         self._observe()
         return all(any(topic in each.reads for each in self._connections) for topic in self._topics)
@@ -142,6 +126,15 @@ class Reading:
         """Return the connections on which the program had fetched any of its topics at the last observation."""
         return [each for each in self._connections if any(topic in each.reads for topic in self._topics)]
 
+    def has_detached_consumer(self) -> bool:
+        """Return whether a consumer outside the program's processes is connected. Without one, make no request."""
+        members = (each for each in self._connections if self._ready_groups.intersection(each.groups))
+        names = self._detached.intersection(
+            each.id for each in (*self.consumer_connections(), *members) if each.is_open
+        )
+        found = client_activity.connections(self.target.get_controls()) if names else None
+        return any(each.is_open and each.id in names for each in found or ())
+
     def _joined_groups(self) -> set[str]:
         named = {name for each in self._connections if each.is_open for name in each.groups}
         return named.intersection(group.id for group in self._groups)
@@ -151,14 +144,16 @@ class Reading:
         if found is None:
             return
         if with_new and (unknown := [each.id for each in found if each.id not in self._is_own]):
-            ports, foreign = self._client_ports(), self._get_foreign_ports()
-            self._is_own |= {name: ports.get(name) not in foreign for name in unknown}
+            ports, (local, foreign) = self._client_ports(), self._get_ports()
+            # Connections to different brokers can have the same local port.
+            self._is_own |= {name: ports.get(name) not in foreign - local for name in unknown}
+            self._detached |= {name for name in unknown if ports.get(name) not in foreign | local}
         self._connections = [each for each in found if self._is_own.get(each.id)]
-        groups = self._describe_groups({name for each in self._connections for name in each.groups})
-        self._groups = [group for group in groups if {each.id for each in group.members} - self._earlier_members]
+        groups = describe_groups(self.target.connect(), {name for each in self._connections for name in each.groups})
+        self._groups = [group for group in groups if member_ids([group]) - self._earlier_members]
         fetched = self._wanted & set().union(*(each.positions for each in self._connections))
         if fetched != self._fetched:
-            self._fetched, self._changed_s = fetched, real_time.monotonic()
+            self._fetched, self._changed_s = fetched, now_s()
 
     def _client_ports(self) -> dict[str, int]:
         """Return the client's port of each connection, by `Connection.id`."""
@@ -169,13 +164,6 @@ class Reading:
                 for client in control.call("clients"):
                     ports[f"{prefixes[client['listener']]}/{client['connection']}"] = client["port"]
         return ports
-
-    def _describe_groups(self, names: Iterable[str]) -> list[Group]:
-        connection, groups = self.target.connect(), []
-        for name in sorted(names):
-            with suppress(RequestFailed):  # the group does not exist yet
-                groups.append(connection.run(group_members.group(connection.client, name)))
-        return groups
 
     def _assigned(self, *, is_own: bool) -> set[Partition]:
         members = (each for group in self._groups for each in group.members)
@@ -199,17 +187,12 @@ class Reading:
                 "address in KAFKA_BOOTSTRAP_SERVERS: if it reads another variable, set that one with env="
             )
         reads = {topic for each in self._connections for topic in each.reads}
-        facts = [f"it connected, and fetched {_list(reads) or 'no topic'}"]
+        facts = [f"it connected, and fetched {format_names(reads) or 'no topic'}"]
         if reads.intersection(self._topics) and (missing := self._wanted - self._fetched):
-            facts.append(f"it has no valid position in {_list(f'{topic}-{index}' for topic, index in missing)}")
-        if writes := _list(topic for each in self._connections for topic in each.writes):
+            facts.append(f"it has no valid position in {format_names(f'{topic}-{index}' for topic, index in missing)}")
+        if writes := format_names(topic for each in self._connections for topic in each.writes):
             facts.append(f"it produced to {writes}")
         facts += [f"its group {each.id} is {each.state} with {len(each.members)} member(s)" for each in self._groups]
-        if errors := _list(error for each in self._connections for error in each.errors):
+        if errors := format_names(error for each in self._connections for error in each.errors):
             facts.append(f"it received the errors {errors}")
         return printable("; ".join(facts))
-
-
-def _list(names: Iterable[str]) -> str:
-    unique = sorted(set(names))
-    return ", ".join(unique[:MAX_SHOWN_NAMES]) + (", …" if len(unique) > MAX_SHOWN_NAMES else "")

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, Final, Self
 
 from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.owners import Kind, Owner, owners
-from blumfeld.testing.services.command import Path, Variables, Words, parse_command
+from blumfeld.testing.services.command import Command
 from blumfeld.testing.services.program import STOP_TIMEOUT_S, Program
 from blumfeld.testing.services.verdict import judge
 
@@ -16,19 +15,15 @@ if TYPE_CHECKING:
     from blumfeld.testing.services.target import Target
 
 
-def run(
-    target: Target,
-    command: Words,
-    reads: str | Iterable[str] | None,
-    env: Variables | None,
-    cwd: Path | None,
-    timeout_s: float,
-    *,
-    ends_with_owner: bool,
-) -> RunningService:
+START_TIMEOUT_S: Final = 60.0
+
+
+def run(target: Target, command: Command, timeout: Seconds, *, ends_with_owner: bool) -> RunningService:
     """Start a program. With `ends_with_owner`, it is stopped at the end of the current test or fixture."""
     __tracebackhide__ = True
-    program = Program(parse_command(command, reads, env, cwd), target, timeout_s)
+    timeout_s = arguments.seconds("timeout", timeout)
+    start_timeout_s = START_TIMEOUT_S if isinstance(timeout, arguments.DefaultSeconds) else timeout_s
+    program = Program(command, target, timeout_s, start_timeout_s)
     if ends_with_owner and program.owner.kind is not Kind.RUN:
         program.owner.call_at_end(program.close)
     try:
@@ -63,12 +58,12 @@ class RunningService:
         return self._program.output.text()
 
     def start(self) -> None:
-        """Start the program again after it has ended, and wait until it reads the topics of `reads`.
+        """Start the program again after it has ended, and wait for `reads` and `port`.
 
         Raises:
-            RuntimeError: If the program is still running.
-            ServiceFailed: If the program ends before it reads the topics.
-            TimeoutError: If it does not read them in time. The program is then killed.
+            RuntimeError: If the program is still running, or its port does not close.
+            ServiceFailed: If the program ends before it is ready.
+            TimeoutError: If it is not ready in time. The program is then killed.
         """
         __tracebackhide__ = True
         self._program.start()
@@ -92,7 +87,8 @@ class RunningService:
         """Wait until the program exits by itself. That exit is then no failure, whatever its code.
 
         Args:
-            timeout: How long to wait, in seconds or as a timedelta. The default is the `timeout` of `run`.
+            timeout: How long to wait, in seconds or as a timedelta. The default is the `timeout` that was given to
+                `run`, or else the client's `timeout_s`.
 
         Returns:
             The exit code, or the negative number of the signal that ended the program.

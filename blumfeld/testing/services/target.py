@@ -6,6 +6,7 @@ import os
 import sys
 import sysconfig
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -27,6 +28,8 @@ class Target:
     Attributes:
         cluster: The state of the `Cluster`, or None if the brokers are external.
         describe: A function that returns the content of the `Cluster`'s ready file.
+        external_start: The context of a start on an external cluster. Only `kafka_session` has one, and `reads` there
+            needs it.
     """
 
     bootstrap_servers: str
@@ -35,6 +38,7 @@ class Target:
     cluster: ClusterState | None = None
     start_brokers: Callable[[], None] = lambda: None
     describe: Callable[[], Ready] | None = None
+    external_start: Callable[[], AbstractContextManager[None]] | None = None
 
     def get_controls(self) -> list[Control]:
         """Return the control ports of the brokers that run and are not paused."""

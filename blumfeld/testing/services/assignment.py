@@ -1,0 +1,82 @@
+"""Decide whether a program reads its topics on an external cluster, which shows groups but no fetches.
+
+A topic is read once a stable group has a member that has joined since the start, and has assigned every partition to
+such members or to those of the other running programs. Any other member could answer in place of a broken program, or
+be dead. The members then get `FIRST_FETCH_S` to choose their positions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.env.printable import printable
+from blumfeld.testing.helpers.polling import now_s
+from blumfeld.testing.services.inputs import active_groups, create_topics, format_names, member_ids
+from blumfeld.testing.services.readiness import Condition
+
+if TYPE_CHECKING:
+    from blumfeld.client.admin.group_members import Group
+    from blumfeld.testing.connection import Connection
+
+FIRST_FETCH_S: Final = 1.0
+
+
+class Assignment(Condition):
+    """The progress of one start of a program towards owning the partitions of its topics.
+
+    Args:
+        get_other_members: A function that returns the `members` of the other running programs.
+
+    Attributes:
+        members: The IDs of the members that have joined during this start.
+    """
+
+    def __init__(
+        self, connection: Connection, topics: Sequence[str], get_other_members: Callable[[], set[str]]
+    ) -> None:
+        self.goal, self.activity = f"reads {', '.join(topics)}", f"reading {', '.join(topics)}"
+        self.members: set[str] = set()
+        self._connection = connection
+        self._topics = topics
+        self._get_other_members = get_other_members
+        _, self._wanted = create_topics(connection, topics)
+        self._earlier_members = member_ids(active_groups(connection))
+        self._groups: list[Group] = []
+        self._assigned_since_s: float | None = None
+        self._was_assigned = False
+
+    def is_complete(self) -> bool:
+        groups = active_groups(self._connection)
+        self.members = member_ids(groups) - self._earlier_members
+        self._groups = [group for group in groups if self.members & member_ids([group])]
+        if not all(any(self._assigns(group, topic) for group in self._groups) for topic in self._topics):
+            self._assigned_since_s = None
+            return False
+        if self._assigned_since_s is None:
+            self._assigned_since_s, self._was_assigned = now_s(), True
+        return now_s() - self._assigned_since_s >= FIRST_FETCH_S
+
+    def _assigns(self, group: Group, topic: str) -> bool:
+        own = self.members | self._get_other_members()
+        assigned = {partition for member in group.members if member.id in own for partition in member.assignment}
+        return group.state == "Stable" and all(name != topic for name, _ in self._wanted - assigned)
+
+    def was_complete(self) -> bool:
+        return self._was_assigned
+
+    def describe(self) -> str:
+        if not self._groups:
+            return (
+                "it joined no group. A consumer without a group cannot be observed on an external cluster, so remove "
+                "reads= for it. Otherwise check that the program reads its address from KAFKA_BOOTSTRAP_SERVERS"
+            )
+        return printable("; ".join(map(self._describe_group, self._groups)))
+
+    def _describe_group(self, group: Group) -> str:
+        own = self.members | self._get_other_members()
+        assigned = (f"{name}-{index}" for each in group.members if each.id in own for name, index in each.assignment)
+        text = f"its group {group.id} is {group.state}, and has assigned it {format_names(assigned) or 'no partition'}"
+        if others := format_names(f"{each.id} at {each.host}" for each in group.members if each.id not in own):
+            text += f". Stop the other members, or use another group: {others}"
+        return text

@@ -1,0 +1,61 @@
+"""Create the topics of `reads`, and describe the groups that may read them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.client.admin import group_members
+from blumfeld.client.errors import RequestFailed
+from blumfeld.client.groups import Groups
+from blumfeld.protocol.errors import ErrorCode
+
+if TYPE_CHECKING:
+    from blumfeld.client.admin.group_members import Group, Partition
+    from blumfeld.testing.connection import Connection
+
+MAX_SHOWN_NAMES: Final = 10
+
+
+def create_topics(connection: Connection, names: Iterable[str]) -> tuple[dict[str, bytes], set[Partition]]:
+    """Create the missing topics, and return the IDs and the partitions of all."""
+    ids: dict[str, bytes] = {}
+    partitions: set[Partition] = set()
+    for name in names:
+        if connection.run(connection.is_unknown(name)):
+            try:
+                connection.run(connection.client.create_topic(name))
+            except RequestFailed as error:
+                if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:  # a running client can create it first
+                    raise
+        topic = connection.run(connection.client.topic(name, leading=()))
+        ids[name] = topic.topic_id
+        partitions |= {(name, partition.partition_index) for partition in topic.partitions}
+    return ids, partitions
+
+
+def describe_groups(connection: Connection, names: Iterable[str]) -> list[Group]:
+    """Describe those of these groups that exist."""
+    groups = []
+    for name in sorted(names):
+        with suppress(RequestFailed):
+            groups.append(connection.run(group_members.group(connection.client, name)))
+    return groups
+
+
+def active_groups(connection: Connection) -> list[Group]:
+    """Describe all groups that have members."""
+    listed = connection.run(Groups(connection.client).listed())
+    return describe_groups(connection, (group.group_id for group in listed if group.group_state != "Empty"))
+
+
+def member_ids(groups: Iterable[Group]) -> set[str]:
+    """Return the IDs of the members of these groups."""
+    return {member.id for group in groups for member in group.members}
+
+
+def format_names(names: Iterable[str]) -> str:
+    """Join the first distinct names in alphabetical order."""
+    unique = sorted(set(names))
+    return ", ".join(unique[:MAX_SHOWN_NAMES]) + (", …" if len(unique) > MAX_SHOWN_NAMES else "")
