@@ -6,6 +6,8 @@ import pytest
 
 from blumfeld.control import client_activity
 from blumfeld.control.injection import client_tracker
+from blumfeld.control.injection.fault_injector import FaultInjector
+from blumfeld.control.injection.request_log import RequestLog
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from tests.helpers.tracked_cluster import JOIN, tracked_cluster
@@ -175,3 +177,21 @@ def test_a_share_session_keeps_a_partition_until_it_is_forgotten_or_the_session_
         client.send(ApiKey.SHARE_FETCH, member | fields | {"max_records": 1, "min_bytes": 1, "max_wait_ms": 100}, 1)
         assert {index for _, index in connection(world).positions} == expected
     assert connection(world).fetches == len(steps)
+
+
+def test_records_from_before_the_tracking_are_untracked(world):
+    produce(world, 2)
+    world.restart()
+    produce(world, 1)
+    assert client_activity.topic_reads(world.controls, "orders", []).untracked == {0: 2}
+
+
+def test_an_owner_does_not_accumulate_requests_or_closed_connections(world):
+    member = join(world.connect())
+    for _ in range(3):
+        client = world.connect()
+        client.send(ApiKey.HEARTBEAT, member)
+        client.send(ApiKey.HEARTBEAT, member)
+        client.close()
+    tracker = world.controls[0]._node.component(FaultInjector).log(RequestLog).tracker
+    assert [owner.presence for owner in tracker._owners["shop", member["member_id"]]] == ["connected", "departed"]
