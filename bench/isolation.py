@@ -29,6 +29,8 @@ DEFAULT_START = "latest"
 WARM_UP_TESTS = 2
 """The tests that are not timed. The first includes the service's start, and the second the first cleanup."""
 MAX_TEST_S = 0.1
+QUIET_S = 0.2
+MAX_QUIET_TEST_S = 2 * QUIET_S + 0.05
 MAX_SHARE_OF_RESET = 0.1
 MAX_SLOWDOWN = 1.2
 MAX_GROWTH_MIB = 2.0
@@ -42,14 +44,14 @@ class Sample(NamedTuple):
     resident_mib: float
 
 
-def run_suite(mode: str, client: str, start: str, tests: int) -> list[Sample]:
+def run_suite(mode: str, client: str, start: str, tests: int, quiet_s: float = 0) -> list[Sample]:
     """Run so many timed tests, and return a sample from before the first one and after each. Exit if a test fails."""
     with tempfile.TemporaryDirectory() as scratch:
         samples = Path(scratch, "samples.json")
         settings = {"client": client, "start": start, "tests": WARM_UP_TESTS + tests, "samples": str(samples)}
         variables = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "BILLING_SETTINGS": json.dumps(settings)}
         command = [sys.executable, "-m", "pytest", "-q", "-x", "-p", "no:cacheprovider"]
-        command += ["-p", "blumfeld.testing.plugin", "-o", f"kafka_isolation={mode}"]
+        command += ["-p", "blumfeld.testing.plugin", "-o", f"kafka_isolation={mode}", "-o", f"kafka_quiet={quiet_s}"]
         result = subprocess.run(command, cwd=SUITE, env=os.environ | variables, capture_output=True, text=True)
         if result.returncode:
             raise SystemExit(f"The suite failed, so its time means nothing:\n{result.stdout}{result.stderr}")
@@ -64,6 +66,11 @@ def seconds_per_test(samples: Sequence[Sample]) -> float:
 def on_default_settings(client: str, tests: int) -> Value:
     seconds = seconds_per_test(run_suite(RECORDS, client, DEFAULT_START, tests))
     return Value(f"{client} on default settings, s per test", seconds, at_most(MAX_TEST_S))
+
+
+def with_quiet(client: str, tests: int) -> Value:
+    seconds = seconds_per_test(run_suite(RECORDS, client, DEFAULT_START, tests, QUIET_S))
+    return Value(f"{client} with kafka_quiet = {QUIET_S}, s per test", seconds, at_most(MAX_QUIET_TEST_S))
 
 
 def with_earliest(mode: str, client: str, tests: int) -> Value:
@@ -100,7 +107,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     figures, machine = Figures([RECORDS, RESET]), Machine(options.patience)
     for _ in range(options.rounds):
         for client in options.clients:
-            figures.add_all(RECORDS, [machine.undisturbed(partial(on_default_settings, client, options.tests))])
+            for measure in (on_default_settings, with_quiet):
+                figures.add_all(RECORDS, [machine.undisturbed(partial(measure, client, options.tests))])
             for mode in (RECORDS, RESET):
                 figures.add_all(mode, [machine.undisturbed(partial(with_earliest, mode, client, options.tests))])
     figures.add_all(RECORDS, machine.undisturbed(partial(over_a_long_run, options.long_run)))
