@@ -6,6 +6,7 @@ import pytest
 from freezegun import freeze_time
 
 from blumfeld.testing.faults.clock import Clock
+from blumfeld.testing.isolation.mode import Circumstances
 from blumfeld.testing.view import MAX_LATE_RECORDS
 from tests.testing.isolation.simulated_suite import values
 
@@ -159,3 +160,16 @@ def test_a_late_record_in_a_transaction_is_hidden(suite, earlier_ms, is_committe
             transaction.commit()
         for read_committed in (False, True):
             kafka.assert_not_produced("orders", read_committed=read_committed, timeout=0)
+
+
+@pytest.mark.parametrize("mode", ["topics", "reset"])
+def test_a_late_record_of_a_test_without_a_fixture_is_noted(suite, mode):
+    with suite.test(mode):
+        pass
+    with suite.period() as unclaimed_ms:
+        made_ms = suite.now_ms() | 1
+    suite.isolation.modes[mode].prepare(Circumstances(follows_test=True, unclaimed_ms=unclaimed_ms))
+    suite.isolation.modes[mode].begin_test()
+    suite.raw.produce("orders", "late", timestamp=made_ms)
+    assert values(suite.kafka.consume("orders")) == ["late"]
+    assert [key for key, _ in suite.notes] == ["late records"]

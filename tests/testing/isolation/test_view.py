@@ -91,6 +91,14 @@ def test_a_timestamp_is_late_only_within_the_running_time_of_an_earlier_test(clo
     assert late_times(view_after(clocks, steps)) == times(*periods)
 
 
+@pytest.mark.parametrize(("last_wait", "has_waited"), [(10, False), (19, True)])
+def test_a_timestamp_within_a_test_that_has_waited_only_causes_a_note(clocks, notes, last_wait, has_waited):
+    owners.last_wait_ms = BASE_MS + last_wait
+    view = view_after(clocks, f"{EARLIER_TEST} end_test@40 begin_test@50")
+    assert late_times(view) == (times((30, 40)) if has_waited else times((10, 20), (30, 40)))
+    assert ("longer kafka_quiet" in notes[0]) == has_waited
+
+
 def test_a_test_sees_the_timestamps_that_it_produces_itself(clocks):
     view = view_after(clocks, EARLIER_TEST)
     view.on_producing([None, BASE_MS + 10, BASE_MS + 35])

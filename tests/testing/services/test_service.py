@@ -6,10 +6,12 @@ import os
 import subprocess
 import sys
 from contextlib import suppress
+from urllib.request import urlopen
 
 import psutil
 import pytest
 
+from blumfeld.node.ports import free_port
 from blumfeld.testing import Cluster, Kafka, ServiceFailed
 from blumfeld.testing.services.output import MAX_BYTES
 from tests.helpers.waiting import wait_until
@@ -136,6 +138,19 @@ def test_a_failure_outlasts_its_block_until_it_is_reported(blumfeld):
     with pytest.raises(ServiceFailed, match=FAILURE):
         blumfeld.wait_until(lambda: True)
     blumfeld.wait_until(lambda: True)
+
+
+def test_a_start_waits_for_its_port_which_must_be_free(blumfeld, tmp_path):
+    port = free_port("127.0.0.1")
+    service = blumfeld.run(f"python -m http.server --bind 127.0.0.1 {port}", port=port, cwd=tmp_path)
+    urlopen(f"http://127.0.0.1:{port}").close()
+    with pytest.raises(RuntimeError, match="accepts connections before the program has started"):
+        blumfeld.run("true", port=port)
+    service.kill()
+    with pytest.raises(TimeoutError, match=f"listens on port {port}: .*timeout="):
+        blumfeld.run("sleep 100", port=port, timeout=0)
+    service.start()
+    urlopen(f"http://127.0.0.1:{port}").close()
 
 
 def test_aio_runs_a_program(blumfeld):
