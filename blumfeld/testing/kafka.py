@@ -856,7 +856,7 @@ class Kafka:
         """Wait until a group is stable and enough members have partitions assigned.
 
         On the brokers of a `Cluster`, it then waits up to a second for their first fetch, so that a consumer that
-        starts at `latest` misses no later record.
+        starts at `latest` misses no later record. On a running event loop, that wait lasts at most 0.3 seconds.
 
         Args:
             group: The group ID.
