@@ -3,7 +3,8 @@
 import json
 import logging
 import os
-import threading
+import signal
+import sys
 
 from confluent_kafka import Consumer, KafkaException, Producer
 from confluent_kafka.schema_registry import SchemaRegistryClient
@@ -42,16 +43,14 @@ class Billing:
                 "group.id": "billing",
                 "auto.offset.reset": "earliest",
                 "enable.auto.commit": False,
-                "heartbeat.interval.ms": 500,
             }
         )
-        self.stopping = threading.Event()
 
     def run(self):
-        """Process orders until `stopping` is set."""
+        """Process orders until the process is stopped."""
         self.consumer.subscribe(["orders"])
         try:
-            while not self.stopping.is_set():
+            while True:
                 message = self.consumer.poll(0.1)
                 if message is None:
                     continue
@@ -90,6 +89,7 @@ class Billing:
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # so that the consumer leaves its group
     Billing(
         os.environ.get("KAFKA_BOOTSTRAP_SERVERS", "localhost:9092"),
         os.environ.get("SCHEMA_REGISTRY_URL", "http://localhost:8081"),

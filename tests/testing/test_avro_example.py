@@ -1,5 +1,6 @@
 """Tests that the Avro example project, whose clients outlive its tests, passes however pytest runs it."""
 
+import shutil
 from pathlib import Path
 
 import pytest
@@ -16,9 +17,10 @@ SHUFFLE = """
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("isolation", ["topics", "reset"])
 @pytest.mark.parametrize(("seed", "workers"), [(1, 0), (2, 2)])
-def test_the_example_passes_in_random_order(tmp_path, isolation, seed, workers):
+def test_the_example_passes_in_random_order(tmp_path, seed, workers):
     files = {path.stem: path.read_text() for path in PROJECT.glob("*.py")}
-    options = ("-o", f"kafka_isolation={isolation}", "-n", str(workers))
-    assert "4 passed" in run(tmp_path, *options, conftest=SHUFFLE.format(seed=seed), **files)
+    options = ("-c", shutil.copy(PROJECT / "pytest.ini", tmp_path), "-n", str(workers))
+    output = run(tmp_path, *options, conftest=SHUFFLE.format(seed=seed), **files)
+    assert "4 passed" in output
+    assert "Kafka notes" not in output

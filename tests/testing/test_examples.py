@@ -1,9 +1,10 @@
-"""Tests that the examples in the README, the testing guide and the chaos guide run as printed."""
+"""Tests that the examples in the README, the testing guides and the chaos guide run as printed."""
 
 from __future__ import annotations
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -15,20 +16,22 @@ from tests.testing.examples import PATIENCE_S, assert_shows, examples, named_fil
 
 ROOT = Path(__file__).parents[2]
 GUIDES = ROOT / "docs" / "guides"
-PAGES = [pytest.param(ROOT / "README.md", marks=pytest.mark.readme), GUIDES / "testing.md"]
+TESTING_GUIDES = [GUIDES / name for name in ("testing.md", "testing-services.md", "testing-faults.md")]
+
+needs_namespace = pytest.mark.skipif(not has_network_namespaces(), reason="fixed ports need a network namespace")
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not has_network_namespaces(), reason="the examples use port 9092, so they need a network namespace")
-@pytest.mark.parametrize("page", PAGES, ids=lambda path: path.name)
-def test_python_examples_run_as_printed(page: Path) -> None:
+@pytest.mark.readme
+@needs_namespace
+def test_readme_examples_run_as_printed() -> None:
+    page = ROOT / "README.md"
     assert examples(page)
     command = in_network_namespace(sys.executable, "-m", "tests.testing.examples", str(page))
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=PATIENCE_S * 2)
     assert done.returncode == 0, done.stdout + done.stderr
-    if page.name == "README.md":
-        assert list(named_files(page)) == ["kitchen.py", "test_kitchen.py"]
-        assert "\n2 passed in " in done.stdout, done.stdout
+    assert list(named_files(page)) == ["kitchen.py", "test_kitchen.py"]
+    assert "\n2 passed in " in done.stdout, done.stdout
 
 
 @pytest.fixture
@@ -63,29 +66,82 @@ def test_opening_task_prints_what_the_guide_shows(
         assert done.returncode == (1 if "1 failed" in shown else 0)
 
 
-CONTAINER_TEST = """
-from confluent_kafka import Producer
+def write_suite(directory: Path, section: str = "") -> None:
+    """Write the named files of the testing guides, and add the settings of a section to their configuration."""
+    for page in TESTING_GUIDES:
+        for block, name in re.findall(r"(?ms)^```\w*\n(# (\S+\.\w+)\n.*?)^```$", page.read_text()):
+            (directory / name).write_text(block)
+    with (directory / "pyproject.toml").open("a") as file:
+        file.writelines(recipe(section, "toml") if section else [])
 
-def test_both_listeners_lead_to_one_broker(kafka):
-    producer = Producer({"bootstrap.servers": "127.0.0.2:29092"})
-    assert [broker.host for broker in producer.list_topics(timeout=30).brokers.values()] == ["127.0.0.2"]
-    producer.produce("orders", "two coffees")
-    producer.flush(30)
-    assert kafka.bootstrap_servers.startswith("127.0.0.1:")
-    kafka.assert_produced("orders", "two coffees")
-"""
+
+def recipe(section: str, language: str) -> list[str]:
+    """Return the code blocks of one section of the guide to kinds of service."""
+    text = (GUIDES / "testing-services.md").read_text().split(f"\n## {section}\n")[1].partition("\n## ")[0]
+    return re.findall(rf"(?ms)^```{language}\n(.*?)^```$", text)
+
+
+def run_suite(directory: Path, environment: dict[str, str], *options: str) -> str:
+    """Assert that a suite passes without a skip, a warning or a note, and return pytest's output."""
+    command = in_network_namespace("env", "-C", str(directory), sys.executable, "-m", "pytest", "-q", *options)
+    done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, timeout=PATIENCE_S * 2)
+    assert re.search(r"\n\d+ passed in ", done.stdout), done.stdout + done.stderr
+    assert "Kafka notes" not in done.stdout, done.stdout
+    return done.stdout
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not has_network_namespaces(), reason="a wildcard listener must stay inside a network namespace")
-def test_listener_for_containers_serves_another_address(tmp_path: Path, reader_environment: dict[str, str]) -> None:
-    blocks = re.findall(r"^```toml\n(.*?)^```$", (GUIDES / "testing.md").read_text(), re.MULTILINE | re.DOTALL)
-    (settings,) = [block for block in blocks if "host.docker.internal" in block]
-    (tmp_path / "pyproject.toml").write_text(settings.replace("host.docker.internal", "127.0.0.2"))
-    (tmp_path / "test_container.py").write_text(CONTAINER_TEST)
-    command = in_network_namespace(sys.executable, "-m", "pytest", str(tmp_path))
-    done = subprocess.run(command, cwd=ROOT, env=reader_environment, capture_output=True, text=True, timeout=PATIENCE_S)
-    assert done.returncode == 0, done.stdout + done.stderr
+@needs_namespace
+def test_testing_guides_pass_as_one_suite(tmp_path: Path, reader_environment: dict[str, str]) -> None:
+    write_suite(tmp_path)
+    blocks = [block for page in (*TESTING_GUIDES, GUIDES / "security.md") for block in examples(page)]
+    blocks.remove(*recipe("A container", "python"))
+    for number, block in enumerate(blocks):
+        (tmp_path / f"test_example_{number:02}.py").write_text(block)
+    shutil.copy(tmp_path / "test_billing.py", tmp_path / "test_last.py")  # no example may disturb the shared service
+    run_suite(tmp_path, {**reader_environment, "PYTEST_ADDOPTS": "-p no:hypothesispytest"})
+
+
+FAKE_DOCKER = """#!/bin/sh
+case $1 in
+run)
+    for word; do case $word in *=*) export "$word";; esac; done
+    echo $$ >container.pid
+    exec python billing.py;;
+kill) kill -9 "$(cat container.pid)";;
+esac
+"""
+CREATE_TOPIC = """producer.list_topics("orders")\nconsumer.subscribe"""
+
+
+@pytest.mark.slow
+@needs_namespace
+def test_container_recipe_uses_the_second_listener(tmp_path: Path, reader_environment: dict[str, str]) -> None:
+    write_suite(tmp_path, "A container")
+    (tmp_path / "test_billing.py").write_text(*recipe("A container", "python"))
+    for file in tmp_path.iterdir():
+        file.write_text(file.read_text().replace("host.docker.internal", "127.0.0.2"))
+    (tmp_path / "docker").write_text(FAKE_DOCKER)
+    (tmp_path / "docker").chmod(0o755)
+    run_suite(tmp_path, {**reader_environment, "PATH": f"{tmp_path}{os.pathsep}{reader_environment['PATH']}"})
+
+
+@pytest.mark.slow
+@needs_namespace
+@pytest.mark.parametrize("number", [0, 1], ids=["by the fixture", "by the service"])
+def test_recipe_for_creating_topics(number: int, tmp_path: Path, reader_environment: dict[str, str]) -> None:
+    write_suite(tmp_path)
+    (tmp_path / "conftest.py").write_text(recipe("Topics", "python")[number])
+    service = tmp_path / "billing.py"
+    service.write_text(service.read_text().replace("consumer.subscribe", CREATE_TOPIC))
+    run_suite(tmp_path, reader_environment)
+
+
+@pytest.mark.slow
+@needs_namespace
+def test_coverage_recipe_measures_the_service(tmp_path: Path, reader_environment: dict[str, str]) -> None:
+    write_suite(tmp_path, "Coverage")
+    assert re.search(r"\nbilling.py .* (9\d|100)%", run_suite(tmp_path, reader_environment, "--cov=."))
 
 
 @pytest.mark.slow
