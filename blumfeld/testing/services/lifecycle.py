@@ -2,7 +2,7 @@
 
 Invariant: a program has processes exactly in the states of `ALIVE`.
 
-An event that a state's row lacks changes nothing.
+An event that a state's row lacks changes nothing. A start first takes an unraised failure, with `RAISE`.
 """
 
 from __future__ import annotations
@@ -59,8 +59,8 @@ TRANSITIONS: Final[dict[State, dict[Event, State]]] = {
     State.ENDING: {Event.GIVE_UP: State.RUNNING, Event.EXIT: State.STOPPED, Event.FAIL: State.STOPPED},
     State.STOPPED: _ENDED | {Event.FAIL: State.FAILED},
     State.QUIT: _ENDED | {Event.FAIL: State.FAILED},
-    State.FAILED: _ENDED | {Event.RAISE: State.RAISED, Event.CLOSE: State.CLOSED_FAILED},
+    State.FAILED: {Event.ACCEPT: State.STOPPED, Event.RAISE: State.RAISED, Event.CLOSE: State.CLOSED_FAILED},
     State.RAISED: _ENDED,
     State.CLOSED: {Event.START: State.RUNNING},
-    State.CLOSED_FAILED: {Event.START: State.RUNNING, Event.ACCEPT: State.CLOSED, Event.RAISE: State.CLOSED},
+    State.CLOSED_FAILED: {Event.ACCEPT: State.CLOSED, Event.RAISE: State.CLOSED},
 }

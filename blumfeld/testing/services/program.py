@@ -152,6 +152,7 @@ class Program:
         self._output_start, self._disruptions = self.output.end, owners.current.earlier_disruptions
         tree = ProcessTree()
         with self._lock, ExitStack() as cleanup:
+            self._missed_failure = self.take_unraised_failure()
             directory = cleanup.enter_context(
                 tempfile.TemporaryDirectory(None, "blumfeld-", ignore_cleanup_errors=True)
             )
@@ -166,7 +167,6 @@ class Program:
                     f"cannot start {command.name}: {error.strerror}: {command.words[0]}. The first word must be an "
                     f"executable file in PATH, or a path to one from {command.cwd}"
                 ) from None
-            self._missed_failure = self.take_unraised_failure()
             self._tree, self._cleanup = tree, cleanup.pop_all()
             self._apply(Event.START)
         if self not in programs:
@@ -292,9 +292,12 @@ class Program:
     def end_if_not_reading(self) -> None:
         """End the program with a failure if its consumer is dead. It has some time to read again or to exit."""
         reading, name = self._reading, self.command.name
-        if reading is None or not self.is_running() or self._disruptions != owners.disruptions:
+        if reading is None or not self.is_running() or owners.current.earlier_disruptions != owners.disruptions:
             return
-        if has_dead_consumer(name, reading, self.is_running):
+        if self._disruptions != owners.disruptions:
+            if reading.has_left():
+                note(f"{name} has no consumer after an earlier fault or outage: restart it.", "no recovery")
+        elif has_dead_consumer(name, reading, self.is_running):
             self._end(STOP_TIMEOUT_S)  # an asyncio task's exception is often printed only now
             self._status = f"kept running, but stopped reading {', '.join(self.command.reads)}"
             self._fail(self._with_last_lines(f"{name} {self._status}: {DEAD_CONSUMER}"))

@@ -1,0 +1,51 @@
+"""Topics, groups and fetches on a simulated broker, which the other quick tests replace with a fake."""
+
+import pytest
+
+from blumfeld.client.errors import RequestFailed
+from blumfeld.protocol.keys import ApiKey
+from blumfeld.testing.kafka import connection_of
+from blumfeld.testing.services import inputs
+from blumfeld.testing.services.reading import Reading
+from blumfeld.testing.services.target import Target
+from tests.helpers.tracked_cluster import JOIN, tracked_cluster
+
+
+def test_missing_topics_are_created_even_if_another_client_is_faster():
+    async def is_unknown(name):
+        return True
+
+    with tracked_cluster() as world:
+        connection = connection_of(world.kafka)
+        world.kafka.topic("wide", partitions=2)
+        ids, partitions = inputs.create_topics(connection, ["wide", "new"])
+        assert (len(set(ids.values())), partitions) == (2, {("wide", 0), ("wide", 1), ("new", 0)})
+        connection.is_unknown = is_unknown
+        assert inputs.create_topics(connection, ids) == (ids, partitions)
+        with pytest.raises(RequestFailed, match="INVALID_TOPIC"):
+            inputs.create_topics(connection, ["no spaces"])
+
+
+def test_a_consumer_joins_reads_and_leaves():
+    with tracked_cluster() as world:
+        connection = connection_of(world.kafka)
+        target = Target("", lambda: connection, lambda: None, world.state())
+        reading, client = Reading(target, ["orders"], lambda: (set(), set())), world.connect()
+        joined = client.send(ApiKey.JOIN_GROUP, JOIN)
+        ids = {"group_id": "shop", "member_id": joined.member_id}
+        client.fetch(0)
+        assert not reading.is_complete()
+        client.send(ApiKey.SYNC_GROUP, {**ids, "generation_id": joined.generation_id})
+        assert (reading.is_complete(), reading.has_left(), target.has_faults()) == (True, False, False)
+        assert inputs.member_ids(inputs.active_groups(connection)) == {joined.member_id}
+        client.send(ApiKey.LEAVE_GROUP, ids, 2)
+        assert (reading.has_left(), reading.has_detached_consumer()) == (True, True)
+        assert inputs.active_groups(connection) == inputs.describe_groups(connection, ["missing"]) == []
+        client.close()
+        world.pause(5)
+        assert not reading.has_detached_consumer()
+
+
+def test_at_most_ten_names_are_shown():
+    assert inputs.format_names("98765432100") == "0, 1, 2, 3, 4, 5, 6, 7, 8, 9"
+    assert inputs.format_names("a9876543210") == "0, 1, 2, 3, 4, 5, 6, 7, 8, 9, …"

@@ -1,0 +1,51 @@
+"""A program's output is kept in bounded memory, and is safe to print."""
+
+import random
+from io import BytesIO
+
+import pytest
+
+from blumfeld.testing.services.output import Output
+
+
+def output_of(data, echo=None):
+    output = Output(echo)
+    output.read_from(BytesIO(data))
+    return output
+
+
+def test_the_text_from_any_position_is_the_end_of_what_was_written(monkeypatch):
+    monkeypatch.setattr("blumfeld.testing.services.output.MAX_BYTES", 16)
+    rng, echo, written = random.Random(0), BytesIO(), ""
+    output = Output(echo)
+    for size in [0, 1, 14, 1, 1, 40, 3]:
+        written += (text := "".join(rng.choices("abc\n", k=size)))
+        output.read_from(pipe := BytesIO(text.encode()))
+        assert (pipe.closed, output.end, echo.getvalue().decode()) == (True, len(written), written)
+        assert all(output.text(start) == written[start:][-16:] for start in range(len(written) + 1))
+
+
+def test_four_mebibytes_are_kept_also_if_the_terminal_is_closed():
+    (echo := BytesIO()).close()
+    assert len(output_of(bytes(5 << 20), echo).text()) == 4 << 20
+
+
+@pytest.mark.parametrize(
+    ("data", "lines"),
+    [
+        (b"a\r\nb\n\n", ["a", "b"]),
+        (b"a\nb\nc", ["…", "b", "c"]),
+        (b"\x1b[1;31ma\x1b[0m\tb\xff", ["a   b\ufffd"]),
+        (b"a" * 500 + b"\n" + b"b" * 501, ["a" * 500, "b" * 500 + "…"]),
+    ],
+    ids=["blank", "many", "colour", "long"],
+)
+def test_last_lines(data, lines):
+    assert output_of(data).last_lines(0, 2) == lines
+
+
+@pytest.mark.parametrize("heading", ["Exception in thread A:", "Task exception was never retrieved"])
+def test_a_background_error_is_reported_once_with_its_cause(heading):
+    output = output_of(f"{heading}\nTraceback:\n  File a\n\tat b\nKeyError: 1\nready\n".encode())
+    assert output.take_background_error() == [heading, "KeyError: 1"]
+    assert output.take_background_error() == []
