@@ -66,9 +66,9 @@ def test_reads_on_an_external_cluster_needs_the_session_client():
         world.broker.cluster = None
         with pytest.raises(RuntimeError, match="kafka_session"):
             world.run("orders")
-        with owners.running(Owner(Kind.RUN, Settings(skip_if_external=pytest.skip))):
-            with pytest.raises(pytest.skip.Exception):
-                world.run("orders")
+        pytest_run = Owner(Kind.RUN, Settings(skip_if_external=pytest.skip))
+        with owners.running(pytest_run), pytest.raises(pytest.skip.Exception):
+            world.run("orders")
         assert not world.processes
         assert repr(world.run()) == "<RunningService `shop`, is running>"
 

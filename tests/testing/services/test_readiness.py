@@ -37,7 +37,7 @@ def test_a_first_start_needs_a_closed_port_and_a_restart_waits_for_that(listener
         world.run(port=8000)
         with pytest.raises(RuntimeError, match="accepts connections before"):
             world.run(port=8000)
-        assert (world.now_s, len(world.processes)) == (2, 1)
+        assert (sharing.begin_test(), world.now_s, len(world.processes)) == ([], 2, 1)
         world.process.exit(0)
         world.after(3, listeners.clear)
         assert (sharing.begin_test(), world.now_s) == ([], 7)

@@ -77,6 +77,24 @@ def test_a_test_that_stops_its_cluster_still_fails_for_a_crash():
         assert "code 3" in failure_of(verdict.finish_test, test, None)
 
 
+@pytest.mark.parametrize("place", ["run", "start", "wait", "check", "block", "test"])
+def test_a_traceback_hides_the_frames_of_the_test_kit(place):
+    def body(world):
+        service = world.run("orders")
+        world.on_launch = lambda process: process.exit(3)
+        if place != "wait":
+            world.process.exit(3)
+        calls = {"start": service.start, "wait": service.wait, "run": lambda: world.run("orders")}
+        calls["check"] = lambda: sharing.check_programs(SERVERS)
+        with service if place == "block" else nullcontext():
+            calls.get(place, lambda: None)()
+
+    with fake_world() as world, pytest.raises((ServiceFailed, TimeoutError)) as raised, world.test(1):
+        body(world)
+    frames = [each for each in raised.traceback if each.frame.f_globals["__name__"].startswith("blumfeld.")]
+    assert {each.locals.get("__tracebackhide__") for each in frames} == {True}
+
+
 def test_a_block_inherits_the_time_unless_it_has_its_own():
     for kind, outer_s, own_s in product(Kind, [None, 2], [None, 0, 1]):
         with fake_world() as world, world.owner(kind, outer_s) as outer:
