@@ -31,7 +31,7 @@ def poll(condition: Callable[[], T], timeout_s: float, before_last: Callable[[],
             before_last()
         if (result := condition()) or is_last:
             return result
-        sleep(POLL_S)
+        sleep(min(POLL_S, max(deadline - real_time.monotonic(), 0)))
 
 
 def blocked_loop_hint() -> str:
