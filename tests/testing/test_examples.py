@@ -30,7 +30,7 @@ def test_readme_examples_run_as_printed() -> None:
     command = in_network_namespace(sys.executable, "-m", "tests.testing.examples", str(page))
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=PATIENCE_S * 2)
     assert done.returncode == 0, done.stdout + done.stderr
-    assert list(named_files(page)) == ["kitchen.py", "test_kitchen.py"]
+    assert list(named_files(page)) == ["kitchen.py", "pyproject.toml", "test_kitchen.py"]
     assert "\n2 passed in " in done.stdout, done.stdout
 
 
