@@ -40,6 +40,7 @@ class Services:
         )
         if getattr(config.option, "capture", "no") == "no":  # a copy of the descriptor, which `capfd` does not capture
             settings = replace(settings, echo=run_end.enter_context(os.fdopen(os.dup(1), "wb", buffering=0)))
+        self._settings = settings
         run_end.enter_context(owners.running(Owner(Kind.RUN, settings)))
         config.add_cleanup(run_end.close)
         notices.absence_observers.append(self._on_absence)
@@ -57,12 +58,12 @@ class Services:
 
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         self._end_test()
-        self._item, self._test = item, Owner(Kind.TEST, add_finalizer=item.addfinalizer)
+        self._item, self._has_passed = item, False
+        self._test = Owner(Kind.TEST, self._settings, item.addfinalizer, is_used=lambda: self._item is item)
         self._test_end.callback(sharing.end_owner, self._test)
         self._test_end.enter_context(owners.running(self._test))
-        self._has_passed, inherited = False, self._test.settings
         with _failing_test(TypeError, ValueError):
-            self._test.settings = replace(inherited, quiet_s=marks.quiet_s(item, inherited.quiet_s))
+            self._test.settings = replace(self._settings, quiet_s=marks.quiet_s(item, self._settings.quiet_s))
         for program in sharing.programs:
             program.begin_report()
         self._failed_earlier = sharing.begin_test()
@@ -88,10 +89,11 @@ class Services:
     def pytest_runtest_call(self) -> None:
         """Fail a test that shares a program that had failed before it, even if the test makes no wait."""
         __tracebackhide__ = True
+        used = [program for program in self._failed_earlier if program.owner.is_used()]
+        self._failed_earlier = [program for program in self._failed_earlier if program not in used]
         with _failing_test(ServiceFailed):
-            for program in self._failed_earlier:
-                if program.owner.is_used():
-                    program.check()
+            for program in used:
+                program.check()
 
     @pytest.hookimpl(specname="pytest_runtest_call", trylast=True)
     def pytest_runtest_call_passed(self) -> None:

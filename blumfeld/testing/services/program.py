@@ -153,6 +153,8 @@ class Program:
         tree = ProcessTree()
         with self._lock, ExitStack() as cleanup:
             self._missed_failure = self.take_unraised_failure()
+            if self._ended_by.has_ended:  # the failure belongs to an earlier test
+                self.note_missed_failure()
             directory = cleanup.enter_context(
                 tempfile.TemporaryDirectory(None, "blumfeld-", ignore_cleanup_errors=True)
             )

@@ -194,6 +194,37 @@ def test_a_shared_program_concerns_only_the_tests_of_its_definition_and_paramete
     assert "name its variables in the ini option blumfeld_env" in setup_report
 
 
+REVIVED = """
+import pytest
+from blumfeld.testing import ServiceFailed
+from conftest import ended
+
+@pytest.fixture(scope="session")
+def shared(kafka_session):
+    return kafka_session.run(["sh", "-c", "until rmdir poison 2> /dev/null; do sleep 0.02; done; exit 3"])
+
+@pytest.fixture
+def crash(shared, pytestconfig):
+    shared.kill()
+    shared.start()
+    return lambda: ((pytestconfig.rootpath / "poison").mkdir(), ended(shared))
+
+def test_other_reason(crash):
+    assert not crash()
+
+@pytest.mark.parametrize("run", [1, 2])
+def test_planned(kafka, crash, run):
+    crash()
+    with pytest.raises(ServiceFailed):
+        kafka.wait_until(lambda: True)
+"""
+
+
+def test_an_earlier_tests_crash_does_not_fail_a_test_whose_fixture_restarts_the_program(tmp_path):
+    output = run(tmp_path, "-rf", "-o", "kafka_quiet=0.2", conftest=CONFTEST, test_it=REVIVED, code=1)
+    assert failed_tests(output) == ["other_reason"]
+
+
 DEAD_CONSUMER = """
 import pytest
 from blumfeld.testing.services import consumer_checks
