@@ -2,7 +2,7 @@
 
 A release that opens newer data could misread or discard whatever it does not know, such as retention settings. The
 number is stored in `meta.properties`, where Apache Kafka ignores unknown keys, and in `cluster.json`. Data without a
-number has one of the formats 1 to 6. `docs/reference/compatibility.md` lists the formats.
+number has one of the formats 1 to 6. `docs/internals/storage.md` lists the formats.
 
 Invariant: a log directory has the current number before any of its logs is opened for writing.
 """

@@ -25,7 +25,7 @@ def test_invalid_number_is_refused(recorded):
 
 
 def test_documentation_lists_every_format():
-    page = (Path(__file__).parents[3] / "docs/reference/compatibility.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[3] / "docs/internals/storage.md").read_text(encoding="utf-8")
     table = page.partition("| Data format |")[2].partition("\n\n")[0].splitlines()[2:]
     listed = [int(number) for row in table for number in row.split("|")[1].split(",")]
     assert listed == list(range(1, DATA_FORMAT + 1))
