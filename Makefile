@@ -1,5 +1,12 @@
 # Only Python and make are needed: each target first creates .venv if it is missing. `make help` lists the targets.
-PYTHON ?= python3
+# Use only the features of GNU make 3.81, which macOS has.
+IS_SUPPORTED := import sys; sys.exit(sys.version_info < (3, 11))
+# python3 can be too old, and an inactive pyenv shim can hide a working Python, so every directory of PATH is tried.
+FIND_PYTHON := usable() { "$$1" -c 'import ensurepip; $(IS_SUPPORTED)' 2> /dev/null && echo "\"$$1\"" && exit; }; \
+  usable python3; IFS=:; \
+  for dir in $$PATH; do for python in "$$dir"/python3 "$$dir"/python3.[1-9][0-9]; do usable "$$python"; done; done; \
+  echo python3
+PYTHON ?= $(shell $(FIND_PYTHON))
 VENV := .venv
 BIN := $(VENV)/bin
 WORKERS ?= 2
@@ -26,8 +33,11 @@ UV_INSTALL = ! $(BIN)/python -m pip config list | grep -q index && $(PIP_INSTALL
 $(VENV)/.installed: EXTRAS := [dev]
 $(VENV)/.installed: INSTALL = $(UV_INSTALL) $(PACKAGES) || $(PIP_INSTALL) $(PACKAGES)
 $(VENV)/.installed $(VENV)/.installed-broker: pyproject.toml blumfeld/kernel/source.py $(CONSTRAINTS)
-	@$(PYTHON) -c 'import sys; sys.exit(0 if sys.version_info >= (3, 11) else "Python 3.11 or newer is needed: make PYTHON=python3.12 …")'
+	@test -x $(BIN)/python || $(PYTHON) -c '$(IS_SUPPORTED)' || \
+	  { echo "Python 3.11 or newer is needed. Install it, or name it: make PYTHON=/path/to/python" >&2; exit 1; }
 	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
+	@$(BIN)/python -c '$(IS_SUPPORTED)' || \
+	  { echo "$(VENV) does not have Python 3.11 or newer. Remove it, and run make again: rm -rf $(VENV)" >&2; exit 1; }
 	@echo "Installing .$(EXTRAS) into $(VENV)"; $(INSTALL)
 	touch $@
 
