@@ -20,6 +20,8 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help constraints docs run test test-system test-interop test-full test-install test-compiled wheel test-containers test-frameworks test-kafka smoke check lint check-platforms accidents bench bench-cluster robustness churn fuzz fuzz-compiled coverage mutants sim clean venv
 
+##@ Develop
+
 venv: $(VENV)/.installed  ## install all extras and the development tools
 
 PIP_INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
@@ -42,7 +44,28 @@ $(VENV)/.installed $(VENV)/.installed-broker: pyproject.toml blumfeld/kernel/sou
 	touch $@
 
 help:  ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-18s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^##@ / { print substr($$0, 5) } /^[a-z-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' Makefile
+
+# A broker needs no extras or development tools. If they are installed already, they are kept up to date.
+run: $(or $(wildcard $(VENV)/.installed),$(VENV)/.installed-broker)  ## start one broker on 127.0.0.1:9092 (ARGS="--port 0")
+	$(BIN)/blumfeld up --own-foreground $(ARGS)
+
+check: lint  ## run `make lint`, and check that mypyc can compile the request path
+	$(BIN)/python -m blumfeld.kernel.build --request-path --check
+
+lint: venv  ## run ruff, mypy, the import contracts and tests/style
+	$(BIN)/ruff check .
+	$(BIN)/ruff format --check .
+	$(BIN)/mypy
+	$(BIN)/lint-imports --no-cache
+	$(BIN)/python -m pytest -q tests/style
+
+docs: venv  ## regenerate the reference pages that are derived from the code
+	$(BIN)/python -m blumfeld.config.document > docs/reference/configuration.md
+	$(BIN)/python docs/generate.py
+
+wheel: venv  ## build a wheel with the compiled request path in dist/; needs a C compiler
+	BLUMFELD_REQUEST_PATH=compiled $(BIN)/python -m pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir dist .
 
 # pip resolves for one interpreter only. uv resolves for every Python from 3.11.0 on, and keeps the existing pins.
 constraints:  ## update constraints.txt from pyproject.toml (ARGS=--upgrade pins the newest versions)
@@ -51,13 +74,11 @@ constraints:  ## update constraints.txt from pyproject.toml (ARGS=--upgrade pins
 	"$$scratch/bin/uv" pip compile pyproject.toml --extra dev --universal --python-version 3.11.0 --quiet \
 	  --no-annotate --custom-compile-command 'make constraints' --output-file constraints.txt $(ARGS)
 
-docs: venv  ## regenerate the reference pages that are derived from the code
-	$(BIN)/python -m blumfeld.config.document > docs/reference/configuration.md
-	$(BIN)/python docs/generate.py
+clean:  ## remove the virtual environment, caches and build output
+	rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache build dist
+	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
-# A broker needs no extras or development tools. If they are installed already, they are kept up to date.
-run: $(or $(wildcard $(VENV)/.installed),$(VENV)/.installed-broker)  ## start one broker on 127.0.0.1:9092 (ARGS="--port 0")
-	$(BIN)/blumfeld up --own-foreground $(ARGS)
+##@ Test
 
 PYTEST = $(BIN)/python -m pytest -n $(TEST_WORKERS) --dist worksteal
 # A fixed hash seed gives sets of strings the same order in every run. `make check` runs tests/style.
@@ -76,11 +97,16 @@ test-interop: venv  ## run the tests that need Java with Maven, Go, Node.js, Chr
 test-full: venv  ## run all tiers with their long variants and with new seeds
 	$(PYTEST) --full $(ARGS)
 
+test-frameworks: venv  ## run crash-test on six frameworks and four recipes; needs Java, Maven, Node.js, Go, PostgreSQL and micromamba (ARGS="nestjs mongodb")
+	$(BIN)/python -m tests.frameworks $(ARGS)
+
+test-kafka: venv  ## run Apache Kafka's own integration tests; needs Linux, Java and Maven (ARGS=--sample, ARGS=--help)
+	$(BIN)/python -m tests.kafka_suite $(ARGS)
+
+##@ Test the wheel and the image
+
 test-install: venv  ## test the built wheel with the lowest dependencies, as a regular user; needs Python 3.11
 	$(BIN)/python -m tests.smoke minimal
-
-wheel: venv  ## build a wheel with the compiled request path in dist/; needs a C compiler
-	BLUMFELD_REQUEST_PATH=compiled $(BIN)/python -m pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir dist .
 
 TESTS ?= @tests/compiled.txt
 
@@ -98,30 +124,7 @@ check-platforms: venv  ## run mypy for macOS and Windows
 test-containers: venv  ## start the image with the Testcontainers modules; needs Docker or podman (ARGS="--engine podman java go")
 	$(BIN)/python -m tests.testcontainers_modules $(ARGS)
 
-test-frameworks: venv  ## run crash-test on six frameworks and four recipes; needs Java, Maven, Node.js, Go, PostgreSQL and micromamba (ARGS="nestjs mongodb")
-	$(BIN)/python -m tests.frameworks $(ARGS)
-
-test-kafka: venv  ## run Apache Kafka's own integration tests; needs Linux, Java and Maven (ARGS=--sample, ARGS=--help)
-	$(BIN)/python -m tests.kafka_suite $(ARGS)
-
-check: lint  ## run `make lint`, and check that mypyc can compile the request path
-	$(BIN)/python -m blumfeld.kernel.build --request-path --check
-
-lint: venv  ## run ruff, mypy, the import contracts and tests/style
-	$(BIN)/ruff check .
-	$(BIN)/ruff format --check .
-	$(BIN)/mypy
-	$(BIN)/lint-imports --no-cache
-	$(BIN)/python -m pytest -q tests/style
-
-fuzz: venv  ## send corrupted frames, SASL exchanges and TLS handshakes to real nodes (FRAMES=100000 ARGS="--seed 1")
-	$(BIN)/python -m tests.sim.fuzz --frames $(FRAMES) $(ARGS)
-
-fuzz-compiled: wheel  ## the same against the compiled wheel
-	$(BIN)/python -m tests.compiled tests.sim.fuzz --frames $(FRAMES) $(ARGS)
-
-bench: venv  ## benchmark one broker beside Apache Kafka; needs Java and Maven
-	$(BIN)/python -m bench $(ARGS)
+##@ Inject faults
 
 SIM ?= universe
 SEEDS ?= 1000
@@ -134,6 +137,28 @@ SEED ?= 0
 accidents: venv  ## lose or corrupt disks and apply the documented repairs (SEED=7 ARGS="--simulated 'static-*'")
 	$(BIN)/python -m tests.sim.accidents --seed $(SEED) $(ARGS)
 
+SECONDS ?= 180
+
+robustness: venv  ## kill, pause and partition three real brokers under load (SECONDS=180 ARGS="--seed 7")
+	$(BIN)/python -m tests.robustness.under_load --seconds $(SECONDS) $(ARGS)
+
+churn: venv  ## start, stop and kill group members and their coordinators (SECONDS=60 ARGS="--seed 7")
+	$(BIN)/python -m tests.robustness.churn --seconds $(SECONDS) $(ARGS)
+
+fuzz: venv  ## send corrupted frames, SASL exchanges and TLS handshakes to real nodes (FRAMES=100000 ARGS="--seed 1")
+	$(BIN)/python -m tests.sim.fuzz --frames $(FRAMES) $(ARGS)
+
+fuzz-compiled: wheel  ## the same against the compiled wheel
+	$(BIN)/python -m tests.compiled tests.sim.fuzz --frames $(FRAMES) $(ARGS)
+
+##@ Measure
+
+bench: venv  ## benchmark one broker beside Apache Kafka; needs Java and Maven
+	$(BIN)/python -m bench $(ARGS)
+
+bench-cluster: venv  ## benchmark three brokers beside Apache Kafka: start-up, throughput, latency and failover
+	$(BIN)/python -m bench.cluster $(ARGS)
+
 DEPTH ?= 2
 
 coverage: TEST_WORKERS = $(WORKERS)
@@ -144,18 +169,3 @@ coverage: venv  ## report the branch coverage of the quick tests by package (ARG
 mutants: venv  ## measure which share of random changes to the source fails a test; needs Linux (SEED=7 COUNT=50, or SINCE=<commit> MINUTES=60)
 	$(BIN)/python -m tests.mutants --seed $(SEED) --workers $(WORKERS) $(addprefix --count ,$(COUNT)) \
 	  $(addprefix --since ,$(SINCE)) $(addprefix --minutes ,$(MINUTES)) $(ARGS)
-
-SECONDS ?= 180
-
-robustness: venv  ## kill, pause and partition three real brokers under load (SECONDS=180 ARGS="--seed 7")
-	$(BIN)/python -m tests.robustness.under_load --seconds $(SECONDS) $(ARGS)
-
-churn: venv  ## start, stop and kill group members and their coordinators (SECONDS=60 ARGS="--seed 7")
-	$(BIN)/python -m tests.robustness.churn --seconds $(SECONDS) $(ARGS)
-
-bench-cluster: venv  ## benchmark three brokers beside Apache Kafka: start-up, throughput, latency and failover
-	$(BIN)/python -m bench.cluster $(ARGS)
-
-clean:  ## remove the virtual environment, caches and build output
-	rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache build dist
-	find . -name __pycache__ -type d -prune -exec rm -rf {} +
