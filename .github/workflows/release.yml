@@ -1,4 +1,5 @@
-# Publishes a version after all tests and builds have passed. CONTRIBUTING.md lists what the owner sets up once.
+# Publishes a version after all tests and builds have passed.
+# docs/internals/releasing.md lists what the owner sets up once.
 name: Release
 
 on:
