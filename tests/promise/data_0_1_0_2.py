@@ -4,7 +4,7 @@ The archive holds three secured clusters: `one` broker, `three` brokers, and one
 committed, aborted and open transactions, a consumer-protocol group, a share group, SCRAM users, ACLs, and batches whose
 max timestamp is -1, as sarama 1.45 sends them. Its passwords and secrets exist only for this test.
 
-`python -m tests.promise.data_f36082c write ARCHIVE` creates the archive and must run with the release's own code.
+`python -m tests.promise.data_0_1_0_2 write ARCHIVE` creates the archive and must run with the release's own code.
 `read DIRECTORY` opens one cluster twice and prints the results as JSON.
 """
 
@@ -33,7 +33,7 @@ from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing import Cluster
 from tests.promise.archives import new_cluster, write_archive
-from tests.promise.data import INFINITE_RETENTION, NOTHING_EXPIRES, TIME_MS
+from tests.promise.data_0_1_0 import INFINITE_RETENTION, NOTHING_EXPIRES, TIME_MS
 from tests.promise.requests import send
 
 FIRST_PORTS = {"one": 11_400, "three": 11_500, "killed": 11_600}

@@ -3,7 +3,7 @@
 The archive holds three clusters: `one` broker, `three` brokers, and one broker that was `killed`. Each has saved
 settings, a stray log, and a schema registry with Avro, Protobuf and JSON schemas, references and deleted versions.
 
-`python -m tests.promise.data_633ba604 write ARCHIVE` creates the archive and must run with the release's own code.
+`python -m tests.promise.data_0_2_0 write ARCHIVE` creates the archive and must run with the release's own code.
 `read DIRECTORY` opens one cluster twice, restores its stray log, and prints the results as JSON.
 """
 
@@ -22,7 +22,7 @@ from confluent_kafka.admin import AdminClient, ConfigResource
 
 from blumfeld.testing import Cluster
 from tests.promise.archives import new_cluster, write_archive
-from tests.promise.data import INFINITE_RETENTION, TIME_MS, topic_contents
+from tests.promise.data_0_1_0 import INFINITE_RETENTION, TIME_MS, topic_contents
 from tests.promise.requests import call_registry
 
 FIRST_PORTS = {"one": 11_700, "three": 11_800, "killed": 11_900}

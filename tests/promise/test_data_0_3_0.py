@@ -11,8 +11,8 @@ from tests.promise.archives import run_reader, unpack
 
 @pytest.mark.slow
 def test_data_opens_without_loss_and_the_pending_dead_letter_is_written(tmp_path: Path) -> None:
-    stored = unpack("a2913049", tmp_path)["queues"]
-    results = run_reader("data_a2913049", "read", tmp_path / "queues")
+    stored = unpack("0.3.0", tmp_path)["queues"]
+    results = run_reader("data_0_3_0", "read", tmp_path / "queues")
 
     assert results["contents"] == [stored, stored]
     assert results["resumed"] == {

@@ -7,17 +7,17 @@ from pathlib import Path
 import pytest
 
 from tests.promise.archives import run_reader, unpack
-from tests.promise.data_f36082c import FIRST_PORTS, UNSET_CODECS, UNSET_RECORDS
+from tests.promise.data_0_1_0_2 import FIRST_PORTS, UNSET_CODECS, UNSET_RECORDS
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("release", "kind"),
-    [*(("f36082c", kind) for kind in FIRST_PORTS), ("a2913049", "secured"), ("99e4cb30", "secured")],
+    [*(("0.1.0-2", kind) for kind in FIRST_PORTS), ("0.3.0", "secured"), ("0.4.0", "secured")],
 )
 def test_data_opens_without_loss_and_clients_resume(release: str, kind: str, tmp_path: Path) -> None:
     stored = unpack(release, tmp_path)[kind]
-    results = run_reader("data_f36082c", "read", tmp_path / kind)
+    results = run_reader("data_0_1_0_2", "read", tmp_path / kind)
 
     assert results["contents"] == [stored, stored]
     assert results["resumed"] == {

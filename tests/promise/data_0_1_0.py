@@ -1,6 +1,6 @@
 """Writes and reads data directories of release 0.1.0, together with a listing of their contents.
 
-`python -m tests.promise.data write tests/promise/data-0.1.0.tar.xz` creates the archive and must run with the release's
+`python -m tests.promise.data_0_1_0 write ARCHIVE` creates the archive and must run with the release's
 own code. The archive holds three clusters: `one` broker, `three` brokers, and one broker that was `killed` with
 SIGKILL.
 

@@ -1,4 +1,4 @@
-"""Record registrations with commit 633ba604: `python -m tests.promise.schemas_633ba604 > schemas-633ba604.json`."""
+"""Record registrations with commit 633ba604: `python -m tests.promise.schemas_0_2_0 > schemas-0.2.0.json`."""
 
 from __future__ import annotations
 

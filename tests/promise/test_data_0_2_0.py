@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 
 from tests.promise.archives import run_reader, unpack
-from tests.promise.data_633ba604 import FIRST_PORTS, STRAY_VALUES
+from tests.promise.data_0_2_0 import FIRST_PORTS, STRAY_VALUES
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("release", "kind"), [*(("633ba604", kind) for kind in FIRST_PORTS), ("a2913049", "schemas")])
+@pytest.mark.parametrize(("release", "kind"), [*(("0.2.0", kind) for kind in FIRST_PORTS), ("0.3.0", "schemas")])
 def test_data_opens_without_loss(release: str, kind: str, tmp_path: Path) -> None:
     stored = unpack(release, tmp_path)[kind]
-    results = run_reader("data_633ba604", "read", tmp_path / kind)
+    results = run_reader("data_0_2_0", "read", tmp_path / kind)
 
     assert results["contents"] == [stored, stored]
     assert results["next ID"] == 9  # The schema with ID 8 was deleted permanently.

@@ -6,7 +6,7 @@ deleted records, and `secured` has transactions and groups.
 The broker `gap` has what this release added: an `extent-checkpoint` with the gap that a deleted segment left. The same
 log has aborted transactions that span segments.
 
-`python -m tests.promise.data_99e4cb30 write ARCHIVE` creates the archive and must run with the release's own code.
+`python -m tests.promise.data_0_4_0 write ARCHIVE` creates the archive and must run with the release's own code.
 `read DIRECTORY` opens `gap` twice, and prints the results as JSON.
 """
 
@@ -18,13 +18,13 @@ from pathlib import Path
 from typing import Any
 
 from blumfeld.testing import Cluster
-from tests.promise import data, data_f36082c
+from tests.promise import data_0_1_0, data_0_1_0_2
 from tests.promise.archives import new_cluster, write_archive
-from tests.promise.data import INFINITE_RETENTION, NOTHING_EXPIRES, TIME_MS
+from tests.promise.data_0_1_0 import INFINITE_RETENTION, NOTHING_EXPIRES, TIME_MS
 
 FIRST_PORT = 12_100
 SEGMENT_MS = 1000
-EARLIER_WRITERS = {"logs": (data, "three"), "secured": (data_f36082c, "three")}
+EARLIER_WRITERS = {"logs": (data_0_1_0, "three"), "secured": (data_0_1_0_2, "three")}
 
 
 def _contents(directory: Path) -> dict[str, Any]:

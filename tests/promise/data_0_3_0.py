@@ -6,7 +6,7 @@ and deleted records, `secured` has transactions and groups, and `schemas` has a 
 The cluster `queues` has what this release added: a stray log that expires, and a share group with a dead letter queue.
 Its brokers were killed while a rejected record was in the state ARCHIVING.
 
-`python -m tests.promise.data_a2913049 write ARCHIVE` creates the archive and must run with the release's own code.
+`python -m tests.promise.data_0_3_0 write ARCHIVE` creates the archive and must run with the release's own code.
 `read DIRECTORY` opens `queues` twice, resumes the share group, and prints the results as JSON.
 """
 
@@ -23,16 +23,16 @@ from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
 from blumfeld.testing import Cluster
 from tests.helpers.share_queues import ENABLED, handle, origin, queue_group, share_member
 from tests.interop.clients.shares import take
-from tests.promise import data, data_633ba604, data_f36082c
+from tests.promise import data_0_1_0, data_0_1_0_2, data_0_2_0
 from tests.promise.archives import new_cluster, write_archive
-from tests.promise.data import INFINITE_RETENTION, NOTHING_EXPIRES, TIME_MS, topic_contents
+from tests.promise.data_0_1_0 import INFINITE_RETENTION, NOTHING_EXPIRES, TIME_MS, topic_contents
 from tests.promise.requests import send
 
 FIRST_PORT = 12_000
 TIMEOUT_S = 60
 QUEUE = "dlq.jobs"
 YEAR_2100_MS = 4_102_444_800_000
-EARLIER_WRITERS = {"logs": (data, "three"), "secured": (data_f36082c, "three"), "schemas": (data_633ba604, "killed")}
+EARLIER_WRITERS = {"logs": (data_0_1_0, "three"), "secured": (data_0_1_0_2, "three"), "schemas": (data_0_2_0, "killed")}
 
 
 def contents(cluster: Cluster, directory: Path) -> dict[str, Any]:
@@ -41,7 +41,7 @@ def contents(cluster: Cluster, directory: Path) -> dict[str, Any]:
     return {
         "topics": {topic: topic_contents(cluster.kafka, topic) for topic in ("jobs", "torn")},
         "features": {feature.name: feature.max_version_level for feature in versions.finalized_features},
-        "stray logs": data_633ba604.stray_files(directory),
+        "stray logs": data_0_2_0.stray_files(directory),
     }
 
 
@@ -85,7 +85,7 @@ def _write(directory: Path, kind: str) -> dict[str, Any]:
                 broker.kill()
     (stray,) = directory.glob("*/*-stray")  # It must not expire while the archive is in use.
     stray.rename(stray.with_name(re.sub(r"(?<=-expires-)\d+", str(YEAR_2100_MS), stray.name)))
-    return {**stored, "stray logs": data_633ba604.stray_files(directory)}
+    return {**stored, "stray logs": data_0_2_0.stray_files(directory)}
 
 
 def write(archive: str) -> None:

@@ -13,7 +13,7 @@ from blumfeld.registry.request import ApiRequest
 from blumfeld.registry.routes import find_route
 from blumfeld.registry.state import State
 
-RECORDED = json.loads(Path(__file__).with_name("schemas-633ba604.json").read_text(encoding="utf-8"))
+RECORDED = json.loads(Path(__file__).with_name("schemas-0.2.0.json").read_text(encoding="utf-8"))
 
 
 def call(state, method, path, body=None):
