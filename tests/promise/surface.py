@@ -1,8 +1,7 @@
 """Collect the public interface of the installed code, so that it can be compared with that of a release.
 
-To record a release, run `python -m tests.promise.surface > tests/promise/surface-COMMIT.json` with the release's own
-code. `offers` holds the lines that must stay. `demands` holds the required arguments of each command and call, which
-must not grow.
+`offers` holds the lines that must stay. `demands` holds the required arguments of each command and call, which must
+not grow. `releases.py` stores the result.
 """
 
 from __future__ import annotations
