@@ -23,6 +23,7 @@ from blumfeld.control.client import Control, ControlError
 from blumfeld.control.evidence.chaos_plan import ChaosPlan
 from blumfeld.control.first_fetch import FIRST_FETCH_S
 from blumfeld.control.node import BadRequest
+from blumfeld.env.unpatched import real_time
 from blumfeld.launch.cluster_control import records, snapshots
 from blumfeld.launch.processes.broker import StartFailed
 
@@ -347,11 +348,13 @@ class ClusterEndpoints:
 
     def _wait_assigned(self, name: str, node_id: int | None, arguments: dict[str, Any]) -> None:
         """Let one broker wait for the assignment, and then each broker for the first fetch of its partitions."""
+        started_s = real_time.monotonic()
         if waits_for_fetch := arguments.get("first_fetch", True):
             self._try_briefly("clients/track", {})
         self._call_any(name, node_id, arguments | {"first_fetch": False})
-        if waits_for_fetch:
-            self._try_briefly(name, arguments | {"timeout": FIRST_FETCH_S})
+        remaining_s = started_s + arguments.get("timeout", float("inf")) - real_time.monotonic()
+        if waits_for_fetch and remaining_s > 0:
+            self._try_briefly(name, arguments | {"timeout": min(FIRST_FETCH_S, remaining_s)})
 
     def _try_briefly(self, name: str, arguments: dict[str, Any]) -> None:
         """Call an endpoint on all brokers at once. Ignore those that fail, or take longer than `FIRST_FETCH_S`."""
