@@ -12,6 +12,7 @@ from typing import Final
 _log = logging.getLogger("blumfeld.broker")
 
 FAILED_TO_OBSERVE: Final = "failed to observe a request"
+MAX_LOGGED_FAILURES: Final = 100
 
 
 class ObserverGuard:
@@ -28,6 +29,8 @@ class ObserverGuard:
         if not isinstance(error, Exception):
             return False
         self.failures += 1
+        if self.failures > MAX_LOGGED_FAILURES:
+            return True
         _log.error(
             "The %s %s, so its results are incomplete: %r. The client is not affected. Please report this bug",
             self._observer_name,
