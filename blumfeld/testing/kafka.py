@@ -462,6 +462,7 @@ class Kafka:
         elif self._kit_connection.cluster and self._kit_connection.cluster.registry:
             from blumfeld.testing.unused_schemas import note_unused_schema
 
+            messages = list(messages)  # an iterator is accepted too
             note_unused_schema(self._kit_connection, topic, messages)
         encoded = [arguments.to_wire_message(message) for message in messages]
         self._kit_connection.written_topics.add(topic)

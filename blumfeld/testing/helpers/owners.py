@@ -98,6 +98,11 @@ class OwnerStack:
         return self._stack[-1]
 
     @property
+    def fixture(self) -> Owner:
+        """The innermost shared fixture, or else the process. A fixture that yields in a block is not `current`."""
+        return next((each for each in reversed(self._stack) if each.kind is Kind.FIXTURE), self._stack[0])
+
+    @property
     def is_in_test(self) -> bool:
         """Whether the running code belongs to one test."""
         return self.current.kind is Kind.TEST

@@ -130,6 +130,8 @@ class RecordsMode(Mode):
 
     def end_lasting(self) -> None:
         """End the period of `begin_lasting`. Without that call, it is the time since `share`."""
+        if not owners.is_in_fixture:  # the fixture yields in a block of `isolated`, whose topics must outlive this test
+            names.collectors.get(self, set()).clear()
         with suppress(IsolationFailed):
             self.keep_records()
 

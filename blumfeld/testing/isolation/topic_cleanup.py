@@ -95,11 +95,11 @@ class TopicCleanup:
         """Let what is created from now until `end_lasting` outlive the tests. Such periods can be nested."""
         state = self._read_state()
         ends = leaked_state.end_offsets(self._serving()) if state and state.topics else {}
-        self._states_before[owners.current] = state, ends
+        self._states_before[owners.fixture] = state, ends
 
     def end_lasting(self) -> None:
         """End the period of `begin_lasting`. Without that call, it is the time since `share`."""
-        owner = owners.current
+        owner = owners.fixture
         before, ends_before = self._states_before.pop(owner, (None, {}))
         if after := self._read_state():
             self._lasting_topics[owner] = after.topics.difference(before.topics if before else self._initial_offsets)

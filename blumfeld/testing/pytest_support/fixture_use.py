@@ -10,7 +10,12 @@ import pytest
 
 def definitions(item: pytest.Item | None) -> set[Any]:
     """Return the fixture definitions that a test declares, or has requested so far with `getfixturevalue`."""
-    return _declared(item, getattr(getattr(item, "_fixtureinfo", None), "initialnames", ())) | set_up(item)
+    return declared(item) | set_up(item)
+
+
+def declared(item: pytest.Item | None) -> set[Any]:
+    """Return the fixture definitions that a test declares, directly or through other fixtures."""
+    return _closure(item, getattr(getattr(item, "_fixtureinfo", None), "initialnames", ()))
 
 
 def set_up(item: pytest.Item | None) -> set[Any]:
@@ -18,7 +23,7 @@ def set_up(item: pytest.Item | None) -> set[Any]:
     return set(getattr(getattr(item, "_request", None), "_fixture_defs", {}).values())
 
 
-def _declared(item: pytest.Item | None, names: Iterable[str]) -> set[Any]:
+def _closure(item: pytest.Item | None, names: Iterable[str]) -> set[Any]:
     """Return the definitions of these names and of their arguments. An override can request what it overrides."""
     candidates = getattr(getattr(item, "_fixtureinfo", None), "name2fixturedefs", {})
     found: set[Any] = set()
@@ -42,7 +47,7 @@ class FixtureInstance:
     def __init__(self, definition: Any, item: pytest.Item | None) -> None:
         self._definition = definition
         self._first_test = item
-        self._names = {each.argname for each in {definition} | _declared(item, definition.argnames)}
+        self._names = {each.argname for each in {definition} | _closure(item, definition.argnames)}
 
     def is_used_by(self, item: pytest.Item | None) -> bool:
         """Return whether a test gets the value of this setup."""

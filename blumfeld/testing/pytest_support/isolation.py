@@ -249,7 +249,7 @@ class SharedClusters:
         for shared in self._clusters.values():
             if test.is_prepared or shared not in earlier:
                 shared.end_lasting()
-                request.addfinalizer(partial(shared.release, owners.current))
+                request.addfinalizer(partial(shared.release, owners.fixture))
                 if test.is_prepared and test.began_ms is not None and not owners.is_in_nested_fixture:
                     self._mode(shared).begin_test()  # the fixture may have started the cluster
 

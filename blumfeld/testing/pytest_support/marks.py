@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from datetime import timedelta
 from typing import Any, Final
 
@@ -80,19 +81,19 @@ def default_isolation(config: pytest.Config) -> str:
     return str(next(filter(None, options.ini_values(config, "_isolation")), TOPICS))
 
 
-def quiet_s(item: pytest.Item, default: float | None) -> float | None:
-    """Return the `quiet` of a test's closest mark that has one. Raises TypeError or ValueError."""
+def quiet_s(item: pytest.Item) -> float | None:
+    """Return the `quiet` of the closest mark that has one, or else `kafka_quiet`. Raises TypeError or ValueError."""
     given = next((mark.kwargs[QUIET] for mark in _marks(item) if QUIET in mark.kwargs), None)
-    return default if given is None else _duration("@pytest.mark.kafka: quiet", given)
+    return _default_quiet_s(item.config) if given is None else _duration("@pytest.mark.kafka: quiet", given)
 
 
-def default_quiet_s(config: pytest.Config) -> float | None:
+def _default_quiet_s(config: pytest.Config) -> float | None:
     """Return the `kafka_quiet` setting from pytest's ini file, or None if it is not set."""
     try:
         given = next((value for value in options.ini_values(config, "_quiet") if value not in (None, "")), None)
         return None if given is None else _duration("the value", float(given))
     except (TypeError, ValueError, pytest.UsageError) as error:
-        raise pytest.UsageError(f"kafka_quiet: expected a number of seconds, such as 0.2: {error}") from None
+        raise ValueError(f"kafka_quiet: expected a number of seconds, such as 0.2: {error}") from None
 
 
 def _duration(label: str, given: object) -> float:
@@ -127,4 +128,10 @@ def _has_cluster_arguments(mark: pytest.Mark) -> bool:
 
 
 def _marks(item: pytest.Item) -> Iterator[pytest.Mark]:
-    return own_marks(item, "{}", _has_cluster_arguments)
+    def is_own(mark: pytest.Mark) -> bool:
+        with suppress(ValueError):  # `quiet_s` reports an invalid option
+            if QUIET in mark.kwargs and _default_quiet_s(item.config) is None:
+                return False  # a project's own mark can have that argument
+        return _has_cluster_arguments(mark)
+
+    return own_marks(item, "{}", is_own)

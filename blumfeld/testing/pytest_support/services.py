@@ -34,10 +34,11 @@ class Services:
         self._test: Owner | None = None
         self._has_passed = False
         self._failed_earlier: list[Program] = []
+        self._quiet_error = ""
+        self._requesters: dict[object, list[Owner]] = {}
+        """For each shared fixture's definition, the shared fixtures that may have got it from `getfixturevalue`."""
         self._test_end, run_end = ExitStack(), ExitStack()
-        settings = Settings(
-            config.stash[SHARED_BROKER].variables_for, self._skip_if_external, marks.default_quiet_s(config)
-        )
+        settings = Settings(config.stash[SHARED_BROKER].variables_for, self._skip_if_external)
         if getattr(config.option, "capture", "no") == "no":  # a copy of the descriptor, which `capfd` does not capture
             settings = replace(settings, echo=run_end.enter_context(os.fdopen(os.dup(1), "wb", buffering=0)))
         self._settings = settings
@@ -58,12 +59,14 @@ class Services:
 
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         self._end_test()
-        self._item, self._has_passed = item, False
+        self._item, self._has_passed, self._quiet_error = item, False, ""
         self._test = Owner(Kind.TEST, self._settings, item.addfinalizer, is_used=lambda: self._item is item)
         self._test_end.callback(sharing.end_owner, self._test)
         self._test_end.enter_context(owners.running(self._test))
-        with _failing_test(TypeError, ValueError):
-            self._test.settings = replace(self._settings, quiet_s=marks.quiet_s(item, self._settings.quiet_s))
+        try:
+            self._test.settings = replace(self._settings, quiet_s=marks.quiet_s(item))
+        except (TypeError, ValueError) as error:  # in a test without Kafka, the mark may be meant for another plugin
+            self._quiet_error = str(error)
         for program in sharing.programs:
             program.begin_report()
         self._failed_earlier = sharing.begin_test()
@@ -75,23 +78,28 @@ class Services:
             yield
             return
         instance = fixture_use.FixtureInstance(fixturedef, self._item)
-        requester = owners.current if owners.is_in_fixture else None
+        requesters = self._requesters[fixturedef] = []
         owner = Owner(
             Kind.FIXTURE,
             add_finalizer=request.addfinalizer,
-            is_used=lambda: instance.is_used_by(self._item) or (requester is not None and requester.is_used()),
+            is_used=lambda: instance.is_used_by(self._item) or any(each.is_used() for each in requesters),
             is_dynamic=fixturedef not in fixture_use.definitions(self._item),
         )
         request.addfinalizer(partial(sharing.end_owner, owner))  # the first finalizer runs last
         with owners.running(owner):
             yield
+        if "request" in fixturedef.argnames:  # no hook shows its requests for fixtures that are already set up
+            for definition in fixture_use.set_up(self._item) - fixture_use.declared(self._item) - {fixturedef}:
+                self._requesters.get(definition, []).append(owner)
 
     def pytest_runtest_call(self) -> None:
         """Fail a test that shares a program that had failed before it, even if the test makes no wait."""
         __tracebackhide__ = True
+        if self._quiet_error and self._uses_kafka():
+            pytest.fail(self._quiet_error, pytrace=False)
         used = [program for program in self._failed_earlier if program.owner.is_used()]
         self._failed_earlier = [program for program in self._failed_earlier if program not in used]
-        with _failing_test(ServiceFailed):
+        with _failing_test():
             for program in used:
                 program.check()
 
@@ -100,7 +108,7 @@ class Services:
         """Judge a test whose body has passed. pytest skips this hook after an exception."""
         __tracebackhide__ = True
         self.pytest_runtest_call()  # the body may have requested a fixture
-        with _failing_test(ServiceFailed):
+        with _failing_test():
             self._finish(None)
 
     def _finish(self, error: BaseException | None) -> None:
@@ -149,9 +157,9 @@ class Services:
 
 
 @contextmanager
-def _failing_test(*kinds: type[Exception]) -> Iterator[None]:
-    """Fail the test for these errors without a traceback, which would show only pytest's hooks."""
+def _failing_test() -> Iterator[None]:
+    """Fail the test for a program's failure without a traceback, which would show only pytest's hooks."""
     try:
         yield
-    except kinds as error:
+    except ServiceFailed as error:
         raise pytest.fail.Exception(f"{type(error).__name__}: {error}", pytrace=False) from None

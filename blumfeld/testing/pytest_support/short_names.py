@@ -109,10 +109,11 @@ def _alias(long: str, short: str, scope: Any, docstring: str | None) -> object:
 
 
 def _fixtures(plugin: object) -> Iterator[tuple[str, Any, str | None]]:
-    """Yield the name, scope and docstring of each fixture of a plugin module. Conftest modules are skipped."""
-    if not isinstance(plugin, ModuleType) or str(getattr(plugin, "__file__", "")).endswith("conftest.py"):
+    """Yield the name, scope and docstring of each fixture of a plugin. Conftest modules are skipped."""
+    if isinstance(plugin, ModuleType) and str(getattr(plugin, "__file__", "")).endswith("conftest.py"):
         return
-    for name, found in vars(plugin).items():
+    namespaces = [plugin] if isinstance(plugin, ModuleType) else type(plugin).__mro__
+    for name, found in (item for namespace in namespaces for item in vars(namespace).items()):
         for mark in ("_fixture_function_marker", "_pytestfixturefunction"):  # pytest 8.4 and later, then older versions
             marker = getattr(found, mark, None) if callable(found) else None
             if marker is not None:

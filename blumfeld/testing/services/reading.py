@@ -128,6 +128,8 @@ class Reading(Condition):
 
     def has_detached_consumer(self) -> bool:
         """Return whether a consumer outside the program's processes is connected. Without one, make no request."""
+        if any(each.id not in self._detached for each in self.consumer_connections()):
+            return False  # the program consumes in its own processes, so the other connections are not its own
         members = (each for each in self._connections if self._ready_groups.intersection(each.groups))
         names = self._detached.intersection(
             each.id for each in (*self.consumer_connections(), *members) if each.is_open

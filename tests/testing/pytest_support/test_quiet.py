@@ -123,12 +123,16 @@ def test_each_test_with_a_fixture_waits_once_before_its_teardown(tmp_path):
         *("test_setup", "waits 0.2"),
         "test_no_fixture",
         *("test_block", "echoed", "waits 3", "waits 3"),
+        "test_invalid",
     ]
     assert "quiet: expected a finite time of 0 seconds or more, got -1" in output
 
 
-def test_an_invalid_option_is_a_usage_error(tmp_path):
-    assert "kafka_quiet: expected a number of seconds" in run(tmp_path, "-o", "kafka_quiet=200ms", code=4)
+def test_an_invalid_option_fails_the_tests_that_it_applies_to(tmp_path):
+    suite = "def test_with(kafka_group): pass\ndef test_without(): pass"
+    output = run(tmp_path, "-rf", "-o", "kafka_quiet=200ms", test_it=suite, code=1)
+    assert failed_tests(output) == ["with"]
+    assert "kafka_quiet: expected a number of seconds" in output
 
 
 OWNERS = """
@@ -161,6 +165,10 @@ def sleeper(kafka_session):
 def unready(kafka_session):
     kafka_session.run("false", reads="orders")
 
+@pytest.fixture(scope="session")
+def wrapper(request):
+    return request.getfixturevalue("dynamic")
+
 def test_crash(kafka, service): kafka.wait_until(lambda: True)
 
 class TestSameName:
@@ -177,6 +185,8 @@ def test_parameter(kafka, chosen): kafka.wait_until(lambda: True)
 def test_first_request(request): request.getfixturevalue("dynamic")
 def test_no_request(kafka): kafka.wait_until(lambda: True)
 def test_second_request(request): request.getfixturevalue("dynamic")
+def test_wrapper(wrapper): pass
+def test_cached_wrapper(wrapper): pass
 def test_stop(sleeper): sleeper.stop()
 def test_after_stop(kafka, sleeper, kafka_topic): kafka.assert_produced(kafka_topic, times=0)
 def test_silent(sleeper): assert False
@@ -186,7 +196,15 @@ def test_unready(kafka, unready): pass
 
 def test_a_shared_program_concerns_only_the_tests_of_its_definition_and_parameters(tmp_path):
     output = run(tmp_path, "-rf", conftest=CONFTEST, test_it=OWNERS, code=1)
-    assert failed_tests(output) == ["crash", "override", "parameter[false]", "second_request", "silent"]
+    assert failed_tests(output) == [
+        "crash",
+        "override",
+        "parameter[false]",
+        "second_request",
+        "wrapper",
+        "cached_wrapper",
+        "silent",
+    ]
     assert re.search(r"test_after_stop: a negative assertion passed while .* was not running", output)
     assert "printed nothing during this test. Its last lines before that:\n  early line" in output
     setup_report = output.partition("= FAILURES =")[0]

@@ -41,6 +41,7 @@ def test_a_service_runs_on_an_external_cluster_which_loses_nothing(tmp_path, blu
 
 SCHEMAS = """
 import pytest
+from blumfeld.testing import Message
 
 @pytest.fixture(scope="session", autouse=True)
 def schemas(kafka_session):
@@ -48,7 +49,7 @@ def schemas(kafka_session):
         kafka_session.topic("guests")
     kafka_session.cluster.start_registry().register("guests-value", {"type": "map", "values": "string"})
 
-def test_bytes(kafka): kafka.produce("guests", b"{}", None)
+def test_bytes(kafka): assert len(kafka.produce_messages("guests", map(Message, [b"{}", None]))) == 2
 def test_other_topic(kafka): kafka.produce("other", {"name": "ana"})
 def test_encoded(kafka, kafka_registry): kafka.produce("guests", {"name": "ana"})
 def test_json(kafka): kafka.produce("guests", {"name": "ana"})
@@ -57,3 +58,48 @@ def test_json(kafka): kafka.produce("guests", {"name": "ana"})
 
 def test_json_on_a_topic_with_a_schema_is_noted(tmp_path):
     assert "test_json: it produced plain JSON or text to guests" in run(tmp_path, test_it=SCHEMAS)
+
+
+OWN_FIXTURE = """
+import pytest
+
+class Plugin:
+    @pytest.fixture
+    def kafka_session(self): return "own"
+
+def pytest_configure(config):
+    config.pluginmanager.register(Plugin())
+    config.addinivalue_line("markers", "kafka: the project's own")
+"""
+OWN_NAMES = """
+import pytest
+
+@pytest.mark.kafka(quiet=-1)
+def test_names(kafka, kafka_session, pytestconfig):
+    assert (kafka_session, pytestconfig.getini("kafka_quiet")) == ("own", True)
+"""
+
+
+def test_a_project_keeps_its_own_fixture_option_and_mark(tmp_path):
+    (folder := tmp_path / "collected").mkdir()
+    (folder / "conftest.py").write_text("def pytest_addoption(parser): parser.addini('kafka_quiet', '', type='bool')")
+    (folder / "test_it.py").write_text(OWN_NAMES)
+    run(tmp_path, "-o", "kafka_quiet=true", conftest=OWN_FIXTURE)
+
+
+OPEN_BLOCK = """
+import pytest
+
+@pytest.fixture(scope="module")
+def topic(kafka_broker):
+    with kafka_broker.isolated("records"):
+        yield kafka_broker.kafka.topic()
+
+@pytest.mark.parametrize("run", [1, 2])
+def test_topic(kafka, topic, run):
+    assert topic in kafka.topics()
+"""
+
+
+def test_a_shared_fixture_that_yields_in_a_block_keeps_its_generated_topic(tmp_path):
+    run(tmp_path, "-o", "kafka_isolation=records", test_it=OPEN_BLOCK)

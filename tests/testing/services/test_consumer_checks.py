@@ -90,20 +90,21 @@ def test_without_the_option_a_test_makes_no_control_request():
 @pytest.mark.parametrize("then", ["start", "__exit__"])
 @pytest.mark.parametrize("role", ["fetcher", "member", "producer"])
 def test_a_consumer_outside_the_processes_has_five_seconds_to_disconnect(then, role):
-    def launch(holder, process):
-        process.consume()
-        process.world.broker.connect(holder or process, [0] * (role == "fetcher"), role == "member" and "shop")
+    def launch(reader, holder, process):
+        process.consume(holder=reader)
+        process.world.broker.connect(holder, [0] * (role == "fetcher"), role == "member" and "shop")
 
-    for case in product(["container", "test", None], [0, 2, 5, 9]):
-        holder, delay_s = case
+    for case in product(["container", None], ["container", "test"], [0, 2, 5, 9]):
+        reader, holder, delay_s = case
         with fake_world() as world, world.test():
-            world.on_launch = partial(launch, holder)
+            world.on_launch = partial(launch, reader, holder)
             service = world.run("orders")
             world.after(delay_s, world.broker.connections[-1].close)
             service.stop()
+            world.process.connection.close()
             assert world.now_s == 0
             getattr(service, then)()
-            late_s = delay_s if holder == "container" and role != "producer" else 0
+            late_s = delay_s if reader == holder == "container" and role != "producer" else 0
             assert world.now_s == min(late_s, 5), case
             assert ["docker kill" in each for each in world.notes] == [True] * (late_s > 5), case
             assert world.broker.removals == 1 + (0 < late_s <= 5) + (then == "start"), case
