@@ -1,6 +1,6 @@
-"""Measures nine sustained workloads beside a warmed-up Apache Kafka.
+"""Measures ten sustained workloads beside a warmed-up Apache Kafka.
 
-Eight workloads are defined in load_generator/workloads.go, and the ninth is Kafka's producer performance tool. Each
+Nine workloads are defined in load_generator/workloads.go, and the tenth is Kafka's producer performance tool. Each
 implementation has one cluster for all rounds, and only one cluster is under load at a time. A round measures one
 workload on each of them in turn, so that a drift in the machine's speed affects all alike, and the next round reverses
 the order. The ratios compare the first two columns within each round.
@@ -44,6 +44,7 @@ WORKLOADS = {
     "compacted_lz4": "compacted topic, lz4",
     "compacted_zstd": "compacted topic, zstd",
     "plain_lz4": "regular topic, lz4",
+    "client_lz4": "compacted topic, lz4, from franz-go",
     "small": "64 producers, one record per request",
     "commit": "commit after every record",
     "keyed": "10,000 keyed records/s on 100 partitions",

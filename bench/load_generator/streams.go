@@ -1,7 +1,7 @@
 package main
 
 // A client library needs more CPU time for a request than a broker does, so on a small machine it would limit the rate.
-// The workloads that run as fast as possible therefore send their requests from one thread, straight to the sockets.
+// Most workloads that run as fast as possible therefore send their requests from one thread, straight to the sockets.
 
 import (
 	"context"

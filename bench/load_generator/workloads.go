@@ -24,6 +24,7 @@ var workloads = []struct {
 	{"plain_lz4", bulk("delete", kgo.Lz4Compression())},
 	{"compacted_lz4", bulk("compact", kgo.Lz4Compression())},
 	{"compacted_zstd", bulk("compact", kgo.ZstdCompression())},
+	{"client_lz4", clientBulk},
 }
 
 // small: 64 producers, each with one record of 100 B in flight, 16 partitions. Latency ends at the acknowledgement.
@@ -84,13 +85,7 @@ func share(l *load) {
 func bulk(policy string, codec kgo.CompressionCodec) func(*load) {
 	return func(l *load) {
 		l.create(6, policy)
-		records := make([]kmsg.Record, 520)
-		for i := range records {
-			customer := rand.N(50_000)
-			records[i].Key = fmt.Appendf(nil, "customer-%07d", customer)
-			records[i].Value = fmt.Appendf(nil, `{"customer":"%07d","state":"active","balance":"%06d","currency":"EUR","region":"europe-west-%d"}`,
-				customer, rand.N(1_000_000), customer%7)
-		}
+		records := customers(520)
 		byLeader := map[string][]int32{}
 		for partition, leader := range l.leaders(6) {
 			byLeader[leader] = append(byLeader[leader], int32(partition))
@@ -99,6 +94,41 @@ func bulk(policy string, codec kgo.CompressionCodec) func(*load) {
 			l.producer(leader, partitions, batchOf(records, codec), 5)
 		}
 	}
+}
+
+// clientBulk: like bulk with lz4 on a compacted topic, but franz-go partitions, batches and compresses every record.
+// Every thousandth record is timed until its acknowledgement. The failure of any record fails the workload.
+func clientBulk(l *load) {
+	const recordsPerSample = 1000
+	l.create(6, "compact")
+	l.leaders(6)
+	c := l.client(kgo.ProducerBatchCompression(kgo.Lz4Compression()), kgo.ProducerBatchMaxBytes(64<<10),
+		kgo.ProducerLinger(5*time.Millisecond), kgo.MaxBufferedRecords(50_000))
+	acknowledged := 0 // franz-go calls one promise at a time
+	promise := func(r *kgo.Record, err error) {
+		if acknowledged++; l.ok(err) && acknowledged%recordsPerSample == 0 {
+			l.done(recordsPerSample, r.Timestamp)
+		}
+	}
+	records := customers(10_000)
+	l.repeat(func() bool {
+		for i := range records {
+			c.Produce(l.ctx, &kgo.Record{Key: records[i].Key, Value: records[i].Value}, promise)
+		}
+		return true
+	})
+}
+
+// customers returns records with random keys and JSON values of 100 B.
+func customers(count int) []kmsg.Record {
+	records := make([]kmsg.Record, count)
+	for i := range records {
+		customer := rand.N(50_000)
+		records[i].Key = fmt.Appendf(nil, "customer-%07d", customer)
+		records[i].Value = fmt.Appendf(nil, `{"customer":"%07d","state":"active","balance":"%06d","currency":"EUR","region":"europe-west-%d"}`,
+			customer, rand.N(1_000_000), customer%7)
+	}
+	return records
 }
 
 func (l *load) partitions(first, count int32) kgo.Opt {
