@@ -97,7 +97,7 @@ func bulk(policy string, codec kgo.CompressionCodec) func(*load) {
 }
 
 // clientBulk: like bulk with lz4 on a compacted topic, but franz-go partitions, batches and compresses every record.
-// Every thousandth record is timed until its acknowledgement. The failure of any record fails the workload.
+// Every thousandth record is timed, to the millisecond, until its acknowledgement.
 func clientBulk(l *load) {
 	const recordsPerSample = 1000
 	l.create(6, "compact")

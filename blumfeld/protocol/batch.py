@@ -8,6 +8,7 @@ Invariants:
 - The CRC covers the bytes from the attributes to the end, so the base offset and leader epoch can be patched without
   recomputing it.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 
@@ -16,6 +17,7 @@ from struct import Struct, pack_into
 from struct import error as struct_error
 from typing import Final
 
+from blumfeld.kernel import mypyc_attr
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.primitives import Buffer
@@ -70,10 +72,12 @@ NO_SEQUENCE: Final = -1
 _MAX_SEQUENCE: Final = 0x7FFFFFFF
 
 
+@mypyc_attr(native_class=False)
 class CorruptBatch(ProtocolError):
     """The bytes are not a valid record batch, because they are truncated or corrupt."""
 
 
+@mypyc_attr(native_class=False)
 class UnsupportedMagic(CorruptBatch):
     """The records use a message format other than magic 2."""
 

@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from enum import IntEnum
+from functools import cache
 from typing import Any, Final
 
 from blumfeld.protocol import compression_framing
@@ -36,6 +37,7 @@ class Codec(IntEnum):
     ZSTD = 4
 
 
+_LZ4: Final = Codec.LZ4  # Globals are several times faster to read than enum members.
 _SNAPPY_BLOCK: Final = 32 * 1024
 _GZIP_WINDOW_BITS: Final = 31
 """The value with which zlib reads a gzip header and trailer, and accepts the largest window."""
@@ -99,6 +101,10 @@ def _library_level(codec: Codec, level: int | None) -> int:
 
 def decompress(codec: int, data: Buffer, max_bytes: int) -> Buffer:
     """Decompress `data`. Raises CorruptCompression for corrupt data, an unknown codec or output over `max_bytes`."""
+    if codec == _LZ4:
+        with suppress(CorruptCompression):
+            if (content := _decompress_lz4_blocks(data, max_bytes, None)) is not None:
+                return content
     try:
         return _decompress_standard(codec, data, max_bytes)
     except CorruptCompression:
@@ -131,13 +137,16 @@ def decompress_if_standard(
 
     This is the fast path of `decompress_produced`. It calls `on_block` for each lz4 block.
     """
-    if codec == Codec.LZ4:
-        if not compression_framing.is_standard_lz4(data, on_block):
-            raise CorruptCompression("lz4: the data is not exactly one frame")
-        content = compression_framing.decompress_lz4_blocks(data, min(max_bytes, _MAX_INCREMENTAL_BYTES))
-        if content is not None:
-            return content
+    if codec == _LZ4 and (content := _decompress_lz4_blocks(data, max_bytes, on_block)) is not None:
+        return content
     return _to_bytes(_decompress_standard(codec, data, max_bytes))
+
+
+def _decompress_lz4_blocks(data: Buffer, max_bytes: int, on_block: Callable[[], None] | None) -> bytes | None:
+    """Return the content of one lz4 frame, or None if it needs the frame reader. Raises CorruptCompression."""
+    if not compression_framing.is_standard_lz4(data, on_block):
+        raise CorruptCompression("lz4: the data is not exactly one frame")
+    return compression_framing.decompress_lz4_blocks(data, min(max_bytes, _MAX_INCREMENTAL_BYTES))
 
 
 def _standardize(codec: int, data: Buffer, max_bytes: int) -> bytes | None:
@@ -195,6 +204,7 @@ def _allocate(size: int) -> bytearray:
     return buffer
 
 
+@cache
 def _library(codec: Codec) -> Any:
     import cramjam
 

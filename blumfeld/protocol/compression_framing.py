@@ -11,7 +11,10 @@ where its read buffer ends. Blumfeld always rejects such data.
 
 Each `standardize` function returns the part of its input that Kafka reads, in a framing that every client can read. It
 changes no compressed block, and it leaves the detection of corrupt blocks to the library.
+
+Invariant: every loop over blocks or members lets other threads run, which compiled code does not do by itself.
 """
+# mypyc compiles this module. Follow the rules in docs/internals/kernel.md.
 
 from __future__ import annotations
 
@@ -20,14 +23,17 @@ from functools import lru_cache
 from struct import Struct
 from typing import Final
 
+from blumfeld.kernel import let_threads_run, mypyc_attr
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.primitives import Buffer
 
 
+@mypyc_attr(native_class=False)
 class CorruptCompression(ProtocolError):
     """The compressed data is corrupt, or it exceeds the size limit when decompressed."""
 
 
+@mypyc_attr(native_class=False)
 class UnsupportedFraming(CorruptCompression):
     """The compressed data uses a feature of its format that Kafka's Java clients cannot read."""
 
@@ -39,6 +45,7 @@ SNAPPY_SIZE: Final = Struct(">i")
 
 _LZ4_START: Final = Struct("<IB")
 _LZ4_SIZE: Final = Struct("<I")
+_unpack_lz4_word: Final = _LZ4_SIZE.unpack_from
 _LZ4_MAGIC: Final = 0x184D2204
 _LZ4_SKIPPABLE_MAGICS: Final = range(0x184D2A50, 0x184D2A60)
 _LZ4_INDEPENDENT: Final = 0x20
@@ -72,7 +79,7 @@ def is_standard_lz4(data: Buffer, on_block: Callable[[], None] | None = None) ->
 
     This reads only the frame's flags and block sizes, and calls `on_block` for each block.
     """
-    return _scan_lz4(data, on_block)[2]
+    return _scan_lz4(data, on_block or let_threads_run)[2]
 
 
 def decompress_lz4_blocks(data: Buffer, max_bytes: int) -> bytes | None:
@@ -90,7 +97,7 @@ def decompress_lz4_blocks(data: Buffer, max_bytes: int) -> bytes | None:
     if _lz4_header_checksum(bytes(data[4:6])) != data[6]:
         return None
     blocks, position = [], _LZ4_SHORT_HEADER_BYTES
-    while size := _LZ4_SIZE.unpack_from(data, position)[0]:
+    while size := _lz4_word(data, position):
         capacity = min(max_block_bytes, max(_LZ4_MIN_BUFFER_BYTES, size * _LZ4_RATIO_GUESS))
         max_bytes -= capacity
         if size > max_block_bytes or max_bytes < 0:  # The size of an uncompressed block has its highest bit set.
@@ -100,13 +107,21 @@ def decompress_lz4_blocks(data: Buffer, max_bytes: int) -> bytes | None:
             blocks.append(cramjam.lz4.decompress_block(_LZ4_SIZE.pack(capacity) + data[position - size : position]))
         except cramjam.DecompressionError:
             return None
-    content, checksum = b"".join(blocks), data[position + _LZ4_SIZE.size :]
-    return None if checksum and checksum != _LZ4_SIZE.pack(xxhash.xxh32_intdigest(content)) else content
+    content = b"".join(blocks)
+    if flags & _LZ4_CONTENT_CHECKSUM and _lz4_word(data, position + _LZ4_SIZE.size) != xxhash.xxh32_intdigest(content):
+        return None
+    return content
+
+
+def _lz4_word(data: Buffer, position: int) -> int:
+    """Return the block size or checksum at `position`."""
+    fields: tuple[int, ...] = _unpack_lz4_word(data, position)
+    return fields[0]
 
 
 def standardize_lz4(data: Buffer) -> bytes:
     """Return the first lz4 frame of `data` without its content size and checksum. Raises CorruptCompression."""
-    start, end, _ = _scan_lz4(data, None)
+    start, end, _ = _scan_lz4(data, let_threads_run)
     descriptor = bytes(data[4 : start - 1])
     if _lz4_header_checksum(descriptor) != data[start - 1]:
         raise CorruptCompression("lz4: the checksum of the frame header is wrong")
@@ -122,7 +137,7 @@ def _lz4_header_checksum(descriptor: bytes) -> int:
     return digest >> 8 & 0xFF
 
 
-def _scan_lz4(data: Buffer, on_block: Callable[[], None] | None) -> tuple[int, int, bool]:
+def _scan_lz4(data: Buffer, on_block: Callable[[], None]) -> tuple[int, int, bool]:
     """Return the start and end of the blocks that Kafka reads, and whether `data` is one standard frame."""
     length = len(data)
     magic, flags = _LZ4_START.unpack_from(data) if length >= _LZ4_START.size else (0, 0)
@@ -140,15 +155,14 @@ def _scan_lz4(data: Buffer, on_block: Callable[[], None] | None) -> tuple[int, i
     block_overhead = 8 if flags & _LZ4_BLOCK_CHECKSUM else 4
     end_bytes = 8 if flags & _LZ4_CONTENT_CHECKSUM else 4
     while position + end_bytes <= length:
-        size: int = _LZ4_SIZE.unpack_from(data, position)[0]
+        size = _lz4_word(data, position)
         if size in (0, _LZ4_UNCOMPRESSED):
             return start, position, size == 0 and position + end_bytes == length
         end = position + block_overhead + (size & ~_LZ4_UNCOMPRESSED)
         if size == 1 and end <= length and data[position + _LZ4_SIZE.size] < _LZ4_ONE_LITERAL:
             return start, position, False  # Kafka takes an empty block for the end of the data.
         position = end
-        if on_block is not None:
-            on_block()
+        on_block()
     raise CorruptCompression("lz4: the frame is truncated")
 
 
@@ -159,6 +173,7 @@ def standardize_snappy(data: bytes) -> bytes:
     position = len(SNAPPY_HEADER)
     result = bytearray(data[:position])
     while len(data) - position >= SNAPPY_SIZE.size:
+        let_threads_run()
         if data.startswith(SNAPPY_MAGIC[: SNAPPY_SIZE.size], position):
             if len(data) - position < len(SNAPPY_HEADER):
                 raise CorruptCompression("snappy: the header of a concatenated stream is truncated")

@@ -1,5 +1,6 @@
 """Tests that the block reader for lz4 accepts nothing that the library's frame reader rejects or reads differently."""
 
+import cProfile
 import random
 import struct
 
@@ -7,7 +8,16 @@ import cramjam
 import pytest
 import xxhash
 
-from blumfeld.protocol.compression_framing import CorruptCompression, decompress_lz4_blocks, is_standard_lz4
+from blumfeld.kernel import let_threads_run
+from blumfeld.protocol.compression import Codec, decompress
+from blumfeld.protocol.compression_framing import (
+    SNAPPY_HEADER,
+    CorruptCompression,
+    decompress_lz4_blocks,
+    is_standard_lz4,
+    standardize_lz4,
+    standardize_snappy,
+)
 
 LIMIT = 1 << 20
 PLAIN, WITH_CHECKSUM = 0x60, 0x64
@@ -68,3 +78,24 @@ def test_the_buffers_stay_within_the_limit():
     data = frame([bytes(64 << 10)] * 2)
     assert decompress_lz4_blocks(data, 128 << 10) == bytes(128 << 10)
     assert decompress_lz4_blocks(data, (128 << 10) - 1) is None
+
+
+@pytest.mark.parametrize("flags", [PLAIN, WITH_CHECKSUM])
+def test_a_stored_frame_does_not_need_the_frame_reader(flags, monkeypatch):
+    monkeypatch.delattr(cramjam.lz4, "decompress_into")
+    assert decompress(Codec.LZ4, frame([orders(20)], flags, block_size=0x70), LIMIT) == orders(20)
+
+
+@pytest.mark.parametrize(
+    ("read", "data"),
+    [
+        (is_standard_lz4, frame([b"a"] * 50)),
+        (standardize_lz4, frame([b"a"] * 50)),
+        (standardize_snappy, SNAPPY_HEADER * 51),
+    ],
+    ids=["scan", "lz4", "snappy"],
+)
+def test_other_threads_can_run_after_each_block(read, data):
+    with cProfile.Profile() as profile:
+        read(data)
+    assert [entry.callcount for entry in profile.getstats() if entry.code is let_threads_run.__code__] == [50]

@@ -124,10 +124,10 @@ def split(records: Buffer) -> list[RecordBatch]:
     while position < len(records):
         try:
             batch = RecordBatch(records, position)
-        except UnsupportedMagic as error:
+        except UnsupportedMagic as unsupported:
             old = len(records) - position > MAGIC_AT and records[position + MAGIC_AT] < 2
             code = ErrorCode.INVALID_RECORD if old else ErrorCode.CORRUPT_MESSAGE
-            raise AppendRejected(code, str(error)) from None
+            raise AppendRejected(code, str(unsupported)) from None
         except CorruptBatch as error:
             raise AppendRejected(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
         batches.append(batch)

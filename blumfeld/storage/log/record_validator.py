@@ -157,10 +157,10 @@ def validate_records(
         else:
             data = _payload_within(batch, config, budget)
         lowest, highest, has_keys, is_sequential = kernel.check_records(data, 0, count, pause)
-    except UnsupportedFraming as error:
-        return ValidatedRecords(ErrorCode.INVALID_RECORD, message=str(error))
-    except CorruptCompression as error:
-        return ValidatedRecords(ErrorCode.CORRUPT_MESSAGE, message=f"the records cannot be decompressed: {error}")
+    except UnsupportedFraming as unsupported:
+        return ValidatedRecords(ErrorCode.INVALID_RECORD, message=str(unsupported))
+    except CorruptCompression as corrupt:
+        return ValidatedRecords(ErrorCode.CORRUPT_MESSAGE, message=f"the records cannot be decompressed: {corrupt}")
     except ValueError as error:
         message = f"the records do not match the batch header: {error}"
         if reframed is not None and produced_codec == Codec.LZ4:
