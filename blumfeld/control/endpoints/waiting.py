@@ -44,14 +44,14 @@ async def assigned(
 ) -> None:
     """Wait until a group is stable and `members` members have partitions, and up to a second for their first fetch."""
     async with cluster_client(node, timeout) as cluster:
-        deadline_s = asyncio.get_running_loop().time() + timeout
+        deadline_s = cluster.env.clock.monotonic() + timeout
         if first_fetch:
             track(node)
         description = f"group {group} has {members} assigned member(s)"
         await _wait_until(cluster, lambda: is_assigned(cluster, group, members), description, timeout)
         if first_fetch:
             with suppress(TimeoutError, ClientError, NodeConnectionError):
-                async with asyncio.timeout(FIRST_FETCH_S), asyncio.timeout_at(deadline_s):
+                async with asyncio.timeout(min(FIRST_FETCH_S, deadline_s - cluster.env.clock.monotonic())):
                     await _wait_for_first_fetch(node, cluster, group)
 
 
