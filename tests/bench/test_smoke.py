@@ -100,7 +100,7 @@ def test_suite_benchmark_fills_every_row_for_both_delays(capsys):
 def test_isolation_benchmark_fills_every_row(capsys):
     assert isolation.main(["--rounds", "1", "--tests", "1", "--long-run", "10", "--clients", "confluent-kafka"]) == 0
     output = capsys.readouterr().out
-    assert len(rows(output)) == 2 + 6
+    assert len(rows(output)) == 3 + 6
     assert all(rows(output).values())
     assert rows(output, column=4)["confluent-kafka with earliest, s per test"]
 
