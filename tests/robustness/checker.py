@@ -71,7 +71,8 @@ def check(history: History, directories: list[Path], partitions: dict[str, int])
             violations += complaints
     for pattern in INTERNAL:
         for name in sorted({path.name for directory in directories for path in directory.glob(pattern)}):
-            violations += _check_divergence(name, directories)
+            if name.rpartition("-")[2].isdecimal():  # not a stray or deleted log
+                violations += _check_divergence(name, directories)
     lost = tail = 0
     for producing in history.producers:
         if producing.exact:
