@@ -14,13 +14,14 @@ from tests.sim.universe.runner import find, run_seed, run_seeds
 SEEDS = 12
 MAX_EVENTS = 120_000
 """The event limit of one seed. 20,000 events take about a second of CPU time."""
-REGRESSION_SEEDS = (521, 615, 622, 724)
+REGRESSION_SEEDS = (521, 615, 622, 724, 460370792)
 """Seeds that found bugs. A change in event order changes these runs, so unit tests also cover each bug.
 
 - 521: a broker delivered share group records after it had stopped sharing them.
 - 615: the simulation cut the power of two nodes at once.
 - 622: a client accepted a deposed leader's claim that its position was lost.
 - 724: an idle replica stayed out of the ISR after its broker had been fenced.
+- 460370792: a probe took the transaction that its own late AddPartitionsToTxn had opened for the finished one.
 """
 PARTS = 3
 """The number of tests among which the seeds are split, so that they can run in parallel."""

@@ -7,6 +7,10 @@ Invariants checked
 - A fenced producer can neither write, nor commit offsets, nor end a transaction, nor bump its epoch.
 - A finished transaction accepts no late write and no opposite outcome.
 - The group's offset is that of the last committed transaction.
+
+Before KIP-890, all transactions of a producer share one epoch. A request that timed out can still arrive, and no broker
+can tell it from a request of the next transaction: AddPartitionsToTxn would open that transaction, and EndTxn would end
+it. So after a transaction with an unanswered request, the probe gets a new epoch before it relies on the invariants.
 """
 
 from __future__ import annotations
@@ -58,6 +62,8 @@ class TransactionProbe(Probe):
         self._identity = Identity(-1, -1)
         self._sequences: dict[Partition, int] = {}
         self._is_old_protocol = False
+        self._unanswered_requests = 0
+        """The number of requests to a coordinator that got no response in the current epoch."""
         self._coordinators: dict[bool, int] = {}
 
     async def live(self) -> None:
@@ -78,10 +84,10 @@ class TransactionProbe(Probe):
                 raise Violation(f"{self.name}: {transaction} has the outcomes {outcomes}")
 
     async def _run_producer(self) -> None:
-        """Run transactions until one fails or is abandoned."""
+        """Run transactions until one fails, is abandoned, or leaves an unanswered request."""
         zombie, sequences, was_old_protocol = self._identity, self._sequences, self._is_old_protocol
         await self._initialize()
-        while not self.world.is_ending:
+        while not self.world.is_ending and not self._unanswered_requests:
             transaction = _Transaction(len(self._transactions) + 1)
             self._transactions.append(transaction)
             await self._write(transaction)
@@ -120,6 +126,7 @@ class TransactionProbe(Probe):
         if committed is None or committed[:2] < identity:
             raise Violation(f"{self.name} was given {identity}, but the committed state is {committed}")
         self._identity, self._sequences = identity, {}
+        self._unanswered_requests = 0
 
     async def _send(self, request: Request, version: int | None = None) -> Any:
         """Send a request to the transaction coordinator or, for offsets, to the group coordinator."""
@@ -127,7 +134,9 @@ class TransactionProbe(Probe):
         node_id = self._coordinators.pop(of_transactions, None)
         if node_id is None:
             node_id = await self.cluster.coordinator(self.name, of_transactions=of_transactions)
+        self._unanswered_requests += 1
         response = await self.cluster.broker(node_id, request, timeout_ms=3000, max_version=version)
+        self._unanswered_requests -= 1
         if of_transactions and getattr(response, "error_code", 0) == ErrorCode.NONE:
             self._coordinators[of_transactions] = node_id
         return response
@@ -175,10 +184,13 @@ class TransactionProbe(Probe):
 
         response = await self.cluster.retry(attempt)
         transaction.is_commit_acknowledged = commit
+        self.world.count("a transaction committed" if commit else "a transaction aborted")
+        if is_old and self._unanswered_requests:
+            self.world.count("a transaction that a late request can reopen")
+            return
         committed = self.world.monitor.coordinators.committed_state(self.name)
         if committed is None or committed[2] is TransactionState.ONGOING:
             raise Violation(f"{self.name}: EndTxn succeeded, but the committed state is {committed}")
-        self.world.count("a transaction committed" if commit else "a transaction aborted")
         if not is_old:
             self._adopt(Identity(response.producer_id, response.producer_epoch))
         if self.random.random() < 0.3:
