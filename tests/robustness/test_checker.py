@@ -85,6 +85,17 @@ def test_valid_run_has_no_violations(run: Run) -> None:
     assert run.violations() == []
 
 
+@pytest.mark.parametrize("topic", ["__consumer_offsets", "__transaction_state"])
+@pytest.mark.parametrize("suffix", ["stray", "expires-1700605821569-stray", "delete", "future"])
+def test_log_that_is_not_a_replica_is_not_compared(run, topic, suffix):
+    run.write(0, topic, [b"truncated"])
+    log = run.home / "0" / f"{topic}-0"
+    log.rename(f"{log}.{0:032}-{suffix}")
+    run.write_everywhere(topic, [b"committed"])
+    (run.home / "0" / CLEANER_OFFSETS).write_bytes(encode_offsets({}))
+    assert run.violations() == []
+
+
 def lose_one(run: Run) -> None:
     run.write_everywhere("exact", run.exact[:5] + run.exact[6:])
 
