@@ -29,6 +29,8 @@ TEXTS = {
     **{kind: [*NUMBERS, *WHOLE, "0x10", "1_000"] for kind in (Type.SHORT, Type.INT, Type.LONG)},
 }
 WORDS = ["", "a", "a,b", "a,a", "a,,b", "a,", "*"]
+PARTS = 8
+"""The number of tests that share the broker's properties, since each value needs a round trip to the JVM."""
 
 KNOWN_DIFFERENCES = {
     "process.roles": "a controller-only node ignores listeners other than the controller's",
@@ -86,9 +88,10 @@ def test_property_combinations_are_validated_as_in_apache_kafka(java: JavaConfig
     assert {properties: reason for properties, reason in refused.items() if reason} == {}
 
 
-def test_broker_property_values_are_validated_as_in_apache_kafka(java: JavaConfigs) -> None:
+@pytest.mark.parametrize("part", range(PARTS))
+def test_broker_property_values_are_validated_as_in_apache_kafka(java: JavaConfigs, part: int) -> None:
     differences = {}
-    for name, option in BROKER_OPTIONS.items():
+    for name, option in list(BROKER_OPTIONS.items())[part::PARTS]:
         for text in texts(option):
             ours, theirs = validation_error({**NODE, name: text}), None
             if not option.name.startswith("blumfeld."):
