@@ -7,11 +7,10 @@ on it. That call ends the program's other processes and removes its group member
 from __future__ import annotations
 
 import atexit
-import signal
 import sys
 import tempfile
 import threading
-from contextlib import ExitStack, nullcontext, suppress
+from contextlib import ExitStack, nullcontext
 from typing import Final
 
 from blumfeld.control import client_activity
@@ -27,6 +26,7 @@ from blumfeld.testing.services.lifecycle import ALIVE, FAILURES, TRANSITIONS, UN
 from blumfeld.testing.services.output import Output
 from blumfeld.testing.services.readiness import Condition, Listening
 from blumfeld.testing.services.reading import Reading
+from blumfeld.testing.services.report import describe_exit, with_last_lines, with_test_output
 from blumfeld.testing.services.sharing import programs
 from blumfeld.testing.services.target import Target
 
@@ -36,8 +36,6 @@ else:
     from blumfeld.env.platform.posix_tree import ProcessTree, own_ports
 
 STOP_TIMEOUT_S: Final = 5.0
-LAST_LINES: Final = 20
-REPORTED_LINES: Final = 200
 
 _starting: Final = threading.Lock()
 """Held until a program reads its topics, because the members that join a group meanwhile count as its own."""
@@ -240,7 +238,7 @@ class Program:
         with real_files():
             self._cleanup.close()
         self._exit_code, self._ended_by = tree.exit_code or 0, owners.current
-        self._status = _describe_exit(self._exit_code)
+        self._status = describe_exit(self._exit_code)
         client_activity.remove_departed(self.target.get_controls())
         if self._exit_code:
             self._fail(self._with_last_lines(f"{self.command.name} {self._status}"))
@@ -357,21 +355,7 @@ class Program:
 
     def report(self) -> list[str]:
         """Describe the program's state, and its output since `begin_report`."""
-        heading = f"{self.command.name} {self.status()}"
-        lines = self.output.last_lines(self._report_start, REPORTED_LINES)
-        if lines:
-            heading += ". Its output during this test:"
-        else:
-            lines = self.output.last_lines(0, LAST_LINES)
-            heading += ", and printed nothing during this test" + (". Its last lines before that:" if lines else "")
-        return [heading, *(f"  {line}" for line in lines)]
+        return with_test_output(f"{self.command.name} {self.status()}", self.output, self._report_start)
 
     def _with_last_lines(self, problem: str) -> str:
-        lines = self.output.last_lines(self._output_start, LAST_LINES)
-        return "\n  ".join([f"{problem}. {'Its last lines:' if lines else 'It printed nothing'}", *lines])
-
-
-def _describe_exit(code: int) -> str:
-    with suppress(ValueError):
-        return f"was ended by {signal.Signals(-code).name} (exit code {code})"
-    return f"exited with code {code}"
+        return with_last_lines(problem, self.output, self._output_start)
