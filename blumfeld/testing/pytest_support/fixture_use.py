@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -10,17 +11,34 @@ import pytest
 
 def definitions(item: pytest.Item | None) -> set[Any]:
     """Return the fixture definitions that a test declares, or has requested so far with `getfixturevalue`."""
-    return declared(item) | set_up(item)
-
-
-def declared(item: pytest.Item | None) -> set[Any]:
-    """Return the fixture definitions that a test declares, directly or through other fixtures."""
-    return _closure(item, getattr(getattr(item, "_fixtureinfo", None), "initialnames", ()))
+    return _closure(item, getattr(getattr(item, "_fixtureinfo", None), "initialnames", ())) | set_up(item)
 
 
 def set_up(item: pytest.Item | None) -> set[Any]:
     """Return the definitions of the fixtures whose values a test has received."""
     return set(getattr(getattr(item, "_request", None), "_fixture_defs", {}).values())
+
+
+@contextmanager
+def recording_requests(definition: Any, request: Any) -> Iterator[set[Any]]:
+    """Collect the definitions of a fixture's arguments, and of what it requests with `getfixturevalue` in the block.
+
+    No hook shows a request for a fixture that is already set up, so this wraps the method of the fixture's `request`.
+    """
+    received, get_value = getattr(request, "_fixture_defs", {}), request.getfixturevalue
+    found = {received.get(name) for name in definition.argnames}
+
+    def get_and_record(argname: str) -> Any:
+        __tracebackhide__ = True
+        value = get_value(argname)
+        found.add(received.get(argname))
+        return value
+
+    request.getfixturevalue = get_and_record
+    try:
+        yield found
+    finally:
+        del request.getfixturevalue
 
 
 def _closure(item: pytest.Item | None, names: Iterable[str]) -> set[Any]:
@@ -48,15 +66,33 @@ class FixtureInstance:
         self._definition = definition
         self._first_test = item
         self._names = {each.argname for each in {definition} | _closure(item, definition.argnames)}
+        self.dependencies: set[FixtureInstance] = set()
+        self.dependents: set[FixtureInstance] = set()
+        """The live setups that have received this one's value, directly or through others."""
+
+    def depend_on(self, other: FixtureInstance) -> None:
+        """Record that this setup has received the value of another."""
+        for each in (other, *other.dependencies):
+            self.dependencies.add(each)
+            each.dependents.add(self)
+
+    def end(self) -> None:
+        """Record the teardown. The next setup of the definition may request other fixtures."""
+        for each in self.dependencies:
+            each.dependents.discard(self)
+        self.dependents.clear()
 
     def is_used_by(self, item: pytest.Item | None) -> bool:
-        """Return whether a test gets the value of this setup."""
+        """Return whether a test gets the value of this setup, or of one that depends on it."""
+        used = definitions(item)
+        return any(each.is_among(used, item) for each in (self, *self.dependents))
+
+    def is_among(self, used: set[Any], item: pytest.Item | None) -> bool:
+        """Return whether this setup is among the definitions that a test uses, with that test's parameters."""
         if item is self._first_test:
             return True
         try:
-            return self._definition in definitions(item) and self._parameters(item) == self._parameters(
-                self._first_test
-            )
+            return self._definition in used and self._parameters(item) == self._parameters(self._first_test)
         except (ValueError, RuntimeError):  # pytest also treats parameters as different if `==` fails
             return False
 

@@ -16,6 +16,10 @@ from blumfeld.testing.pytest_support import options
 MARKS: Final = ("kafka", "blumfeld")
 ISOLATION: Final = "isolation"
 QUIET: Final = "quiet"
+IGNORED_QUIET: Final = (
+    "Blumfeld ignored its mark kafka(quiet=…), because the project registers a mark of that name. To apply it, write "
+    "@pytest.mark.blumfeld, or set the ini option kafka_quiet, which may be 0."
+)
 _TEST_SETTINGS: Final = frozenset({ISOLATION, QUIET})
 """The arguments of a mark that select no cluster."""
 POSITIONAL: Final = "*"
@@ -85,6 +89,12 @@ def quiet_s(item: pytest.Item) -> float | None:
     """Return the `quiet` of the closest mark that has one, or else `kafka_quiet`. Raises TypeError or ValueError."""
     given = next((mark.kwargs[QUIET] for mark in _marks(item) if QUIET in mark.kwargs), None)
     return _default_quiet_s(item.config) if given is None else _duration("@pytest.mark.kafka: quiet", given)
+
+
+def has_ignored_quiet(item: pytest.Item) -> bool:
+    """Return whether a test has a valid `kafka` mark with `quiet` that counts as the project's own."""
+    valid = (mark for mark in item.iter_markers(MARKS[0]) if QUIET in mark.kwargs and _has_cluster_arguments(mark))
+    return any(mark not in _marks(item) for mark in valid)
 
 
 def _default_quiet_s(config: pytest.Config) -> float | None:

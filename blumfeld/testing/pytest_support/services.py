@@ -35,8 +35,8 @@ class Services:
         self._has_passed = False
         self._failed_earlier: list[Program] = []
         self._quiet_error = ""
-        self._requesters: dict[object, list[Owner]] = {}
-        """For each shared fixture's definition, the shared fixtures that may have got it from `getfixturevalue`."""
+        self._instances: dict[object, fixture_use.FixtureInstance] = {}
+        """The latest setup of each shared fixture's definition."""
         self._test_end, run_end = ExitStack(), ExitStack()
         settings = Settings(config.stash[SHARED_BROKER].variables_for, self._skip_if_external)
         if getattr(config.option, "capture", "no") == "no":  # a copy of the descriptor, which `capfd` does not capture
@@ -77,25 +77,24 @@ class Services:
         if isinstance(request.node, pytest.Item):
             yield
             return
-        instance = fixture_use.FixtureInstance(fixturedef, self._item)
-        requesters = self._requesters[fixturedef] = []
+        instance = self._instances[fixturedef] = fixture_use.FixtureInstance(fixturedef, self._item)
         owner = Owner(
             Kind.FIXTURE,
             add_finalizer=request.addfinalizer,
-            is_used=lambda: instance.is_used_by(self._item) or any(each.is_used() for each in requesters),
+            is_used=lambda: instance.is_used_by(self._item),
             is_dynamic=fixturedef not in fixture_use.definitions(self._item),
         )
         request.addfinalizer(partial(sharing.end_owner, owner))  # the first finalizer runs last
-        with owners.running(owner):
+        request.addfinalizer(instance.end)
+        with owners.running(owner), fixture_use.recording_requests(fixturedef, request) as requested:
             yield
-        if "request" in fixturedef.argnames:  # no hook shows its requests for fixtures that are already set up
-            for definition in fixture_use.set_up(self._item) - fixture_use.declared(self._item) - {fixturedef}:
-                self._requesters.get(definition, []).append(owner)
+        for definition in self._instances.keys() & requested:
+            instance.depend_on(self._instances[definition])
 
     def pytest_runtest_call(self) -> None:
         """Fail a test that shares a program that had failed before it, even if the test makes no wait."""
         __tracebackhide__ = True
-        if self._quiet_error and self._uses_kafka():
+        if self._quiet_error and (self._uses_kafka() or sharing.used_programs()):
             pytest.fail(self._quiet_error, pytrace=False)
         used = [program for program in self._failed_earlier if program.owner.is_used()]
         self._failed_earlier = [program for program in self._failed_earlier if program not in used]
@@ -124,12 +123,16 @@ class Services:
         return any(each.owner.kind is not Kind.RUN and not each.owner.has_ended for each in sharing.used_programs())
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
+    def pytest_runtest_teardown(self, item: pytest.Item) -> Generator[None, Any, None]:
         if self._test:
             self._test.add_finalizer = None  # pytest accepts no more finalizers
             self._test.has_finished = True
         used = sharing.used_programs() if sharing.programs and self._uses_kafka() else []
+        if marks.has_ignored_quiet(item) and self._uses_kafka():
+            notices.note(marks.IGNORED_QUIET, key="ignored mark")
         yield
+        for program in used:
+            program.notice_exit()  # otherwise the exit would count as the next test's
         if self._test:
             verdict.note_doubts(self._test, used, has_passed=self._has_passed)
         self._end_test()

@@ -30,10 +30,12 @@ _IS_OVERRIDE: Final[dict[str, Callable[[Any], bool]]] = {  # an override may be 
 def register(config: pytest.Config, own_plugin: ModuleType) -> None:
     """Add a `kafka` or `kafka_*` alias for each of the plugin's `blumfeld` and `blumfeld_*` fixtures.
 
-    An alias is skipped if another plugin has a fixture with that name.
+    An alias is skipped if another plugin module has a fixture with that name. A plugin object keeps only
+    `kafka_session`, because suites for releases before 0.8.0 can rely on getting Blumfeld's other fixtures.
     """
     others = (plugin for plugin in config.pluginmanager.get_plugins() if plugin is not own_plugin)
-    taken = {name for plugin in others for name, _, _ in _fixtures(plugin)}
+    defined = ((plugin, name) for plugin in others for name, _, _ in _fixtures(plugin))
+    taken = {name for plugin, name in defined if isinstance(plugin, ModuleType) or name == "kafka_session"}
     names = ModuleType(PLUGIN)
     for long, scope, docstring in _fixtures(own_plugin):
         short = long.replace(LONG, SHORT, 1)

@@ -4,6 +4,7 @@ No test here races a program: each waits for the event that it needs. `bench/ver
 """
 
 import re
+from itertools import product
 
 import pytest
 
@@ -128,11 +129,44 @@ def test_each_test_with_a_fixture_waits_once_before_its_teardown(tmp_path):
     assert "quiet: expected a finite time of 0 seconds or more, got -1" in output
 
 
+USES = """
+from blumfeld.testing import Cluster
+
+def test_with(kafka_group): pass
+
+def test_own_cluster():
+    with Cluster() as cluster, cluster.isolated("records"):
+        cluster.run("true")
+
+def test_without(): pass
+"""
+
+
 def test_an_invalid_option_fails_the_tests_that_it_applies_to(tmp_path):
-    suite = "def test_with(kafka_group): pass\ndef test_without(): pass"
-    output = run(tmp_path, "-rf", "-o", "kafka_quiet=200ms", test_it=suite, code=1)
-    assert failed_tests(output) == ["with"]
+    output = run(tmp_path, "-rf", "-o", "kafka_quiet=200ms", test_it=USES, code=1)
+    assert failed_tests(output) == ["with", "own_cluster"]
     assert "kafka_quiet: expected a number of seconds" in output
+
+
+MARKED = """
+import pytest
+
+@pytest.mark.kafka(quiet=1)
+def test_no_fixture(): pass
+
+@pytest.mark.blumfeld(quiet=2)
+def test_long(kafka_group): pass
+
+@pytest.mark.kafka(quiet=3)
+def test_short(kafka_group): pass
+"""
+
+
+@pytest.mark.parametrize("options", [[], ["-o", "kafka_quiet=0"]], ids=["without", "with"])
+def test_a_mark_that_the_project_registers_is_applied_or_noted(tmp_path, options):
+    output = run(tmp_path, "-s", "-o", "markers=kafka: needs Kafka", *options, conftest=CONFTEST, test_it=MARKED)
+    assert re.findall(r"<waits (.)", output) == (["2", "3"] if options else ["2"])
+    assert re.findall(r"test_(\w+): Blumfeld ignored", output) == ([] if options else ["short"])
 
 
 OWNERS = """
@@ -212,9 +246,39 @@ def test_a_shared_program_concerns_only_the_tests_of_its_definition_and_paramete
     assert "name its variables in the ini option blumfeld_env" in setup_report
 
 
+CHAIN = """
+@pytest.fixture(scope="session")
+def service_{n}(kafka_session): return ended(kafka_session.run("false"))
+@pytest.fixture(scope="session")
+def middle_{n}{middle}
+@pytest.fixture(scope="session")
+def outer_{n}{outer}
+@pytest.fixture(scope="session")
+def unrelated_{n}(request): pass
+
+def test_earlier_{n}{earlier}
+def test_first_{n}(outer_{n}, unrelated_{n}, tmp_path, {also}): pass
+def test_cached_{n}(outer_{n}): pass
+def test_unrelated_{n}(kafka_session, unrelated_{n}, tmp_path): kafka_session.wait_until(lambda: True)
+"""
+REQUESTS = ("({}): pass", "(request): request.getfixturevalue('{}')")
+
+
+def test_a_shared_program_concerns_the_fixtures_that_have_requested_it_in_any_way(tmp_path):
+    cases = list(product(REQUESTS, REQUESTS, [*REQUESTS, "(): pass"], ["", "{}"]))
+    suite = "import pytest\nfrom conftest import ended\n"
+    for n, (outer, *of_service) in enumerate(cases):
+        middle, earlier, also = (each.format(f"service_{n}") for each in of_service)
+        suite += CHAIN.format(n=n, outer=outer.format(f"middle_{n}"), middle=middle, earlier=earlier, also=also)
+    failed = failed_tests(run(tmp_path, "-rf", "--tb=no", conftest=CONFTEST, test_it=suite, code=1))
+    assert [name for name in failed if not name.startswith("first")] == [f"cached_{n}" for n in range(len(cases))]
+
+
 REVIVED = """
+import time
 import pytest
 from blumfeld.testing import ServiceFailed
+from blumfeld.testing.services import sharing
 from conftest import ended
 
 @pytest.fixture(scope="session")
@@ -229,6 +293,13 @@ def crash(shared, pytestconfig):
 
 def test_other_reason(crash):
     assert not crash()
+
+@pytest.mark.kafka(quiet=0)
+def test_unobserved(crash, pytestconfig):
+    tree = sharing.programs[0]._tree  # every public call would notice the exit
+    (pytestconfig.rootpath / "poison").mkdir()
+    while tree.exit_code is None:
+        time.sleep(0.01)
 
 @pytest.mark.parametrize("run", [1, 2])
 def test_planned(kafka, crash, run):

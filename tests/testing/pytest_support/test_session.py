@@ -67,6 +67,9 @@ class Plugin:
     @pytest.fixture
     def kafka_session(self): return "own"
 
+    @pytest.fixture
+    def kafka_topic(self): return "hidden, as in 0.7.0"
+
 def pytest_configure(config):
     config.pluginmanager.register(Plugin())
     config.addinivalue_line("markers", "kafka: the project's own")
@@ -75,7 +78,8 @@ OWN_NAMES = """
 import pytest
 
 @pytest.mark.kafka(quiet=-1)
-def test_names(kafka, kafka_session, pytestconfig):
+def test_names(kafka, kafka_session, kafka_topic, pytestconfig):
+    assert kafka_topic in kafka.topics()
     assert (kafka_session, pytestconfig.getini("kafka_quiet")) == ("own", True)
 """
 
