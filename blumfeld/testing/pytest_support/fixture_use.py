@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import pytest
@@ -19,26 +18,23 @@ def set_up(item: pytest.Item | None) -> set[Any]:
     return set(getattr(getattr(item, "_request", None), "_fixture_defs", {}).values())
 
 
-@contextmanager
-def recording_requests(definition: Any, request: Any) -> Iterator[set[Any]]:
-    """Collect the definitions of a fixture's arguments, and of what it requests with `getfixturevalue` in the block.
+def record_requests(definition: Any, request: Any, record: Callable[[Any], None]) -> None:
+    """Record the definitions of a fixture's arguments, and of what it requests with `getfixturevalue`.
 
     No hook shows a request for a fixture that is already set up, so this wraps the method of the fixture's `request`.
+    The wrapper stays, because a factory can use that `request` in later tests.
     """
     received, get_value = getattr(request, "_fixture_defs", {}), request.getfixturevalue
-    found = {received.get(name) for name in definition.argnames}
+    for name in definition.argnames:
+        record(received.get(name))
 
     def get_and_record(argname: str) -> Any:
         __tracebackhide__ = True
         value = get_value(argname)
-        found.add(received.get(argname))
+        record(received.get(argname))
         return value
 
     request.getfixturevalue = get_and_record
-    try:
-        yield found
-    finally:
-        del request.getfixturevalue
 
 
 def _closure(item: pytest.Item | None, names: Iterable[str]) -> set[Any]:
@@ -64,7 +60,7 @@ class FixtureInstance:
 
     def __init__(self, definition: Any, item: pytest.Item | None) -> None:
         self._definition = definition
-        self._first_test = item
+        self._first_test = self._latest_test = item
         self._names = {each.argname for each in {definition} | _closure(item, definition.argnames)}
         self.dependencies: set[FixtureInstance] = set()
         self.dependents: set[FixtureInstance] = set()
@@ -75,6 +71,10 @@ class FixtureInstance:
         for each in (other, *other.dependencies):
             self.dependencies.add(each)
             each.dependents.add(self)
+
+    def give_to(self, item: pytest.Item | None) -> None:
+        """Record that a test has received the value through the `request` of a shared fixture."""
+        self._latest_test = item
 
     def end(self) -> None:
         """Record the teardown. The next setup of the definition may request other fixtures."""
@@ -89,7 +89,7 @@ class FixtureInstance:
 
     def is_among(self, used: set[Any], item: pytest.Item | None) -> bool:
         """Return whether this setup is among the definitions that a test uses, with that test's parameters."""
-        if item is self._first_test:
+        if item is self._first_test or item is self._latest_test:
             return True
         try:
             return self._definition in used and self._parameters(item) == self._parameters(self._first_test)

@@ -37,6 +37,8 @@ class Services:
         self._quiet_error = ""
         self._instances: dict[object, fixture_use.FixtureInstance] = {}
         """The latest setup of each shared fixture's definition."""
+        self._setups: list[fixture_use.FixtureInstance] = []
+        """The setups of shared fixtures that are in progress, innermost last."""
         self._test_end, run_end = ExitStack(), ExitStack()
         settings = Settings(config.stash[SHARED_BROKER].variables_for, self._skip_if_external)
         if getattr(config.option, "capture", "no") == "no":  # a copy of the descriptor, which `capfd` does not capture
@@ -86,10 +88,19 @@ class Services:
         )
         request.addfinalizer(partial(sharing.end_owner, owner))  # the first finalizer runs last
         request.addfinalizer(instance.end)
-        with owners.running(owner), fixture_use.recording_requests(fixturedef, request) as requested:
+        self._setups.append(instance)
+        fixture_use.record_requests(fixturedef, request, self._on_request)
+        with owners.running(owner):
             yield
-        for definition in self._instances.keys() & requested:
-            instance.depend_on(self._instances[definition])
+        self._setups.remove(instance)
+
+    def _on_request(self, definition: object) -> None:
+        """Count a request for a shared fixture as a use by the fixture that is being set up, or else by the test."""
+        if requested := self._instances.get(definition):
+            if self._setups:
+                self._setups[-1].depend_on(requested)
+            else:
+                requested.give_to(self._item)
 
     def pytest_runtest_call(self) -> None:
         """Fail a test that shares a program that had failed before it, even if the test makes no wait."""

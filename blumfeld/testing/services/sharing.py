@@ -38,9 +38,10 @@ def check_programs(bootstrap_servers: str) -> None:
 def begin_test(bootstrap_servers: str | None = None) -> list[Program]:
     """Make the shared programs ready again, and return those that have failed."""
     shared = [each for each in programs if bootstrap_servers in (None, each.bootstrap_servers)]
-    shared = [each for each in shared if not each.owner.has_ended and (each.owner.is_dynamic or each.owner.is_used())]
+    shared = [each for each in shared if not each.owner.has_ended]
     for program in shared:
-        program.resume()
+        if program.owner.is_dynamic or program.owner.is_used():
+            program.resume()
     return [program for program in shared if program.has_failed()]
 
 

@@ -254,24 +254,33 @@ def middle_{n}{middle}
 @pytest.fixture(scope="session")
 def outer_{n}{outer}
 @pytest.fixture(scope="session")
-def unrelated_{n}(request): pass
+def unrelated_{n}(request, factory): pass
 
 def test_earlier_{n}{earlier}
 def test_first_{n}(outer_{n}, unrelated_{n}, tmp_path, {also}): pass
 def test_cached_{n}(outer_{n}): pass
+def test_later_{n}{outer}
 def test_unrelated_{n}(kafka_session, unrelated_{n}, tmp_path): kafka_session.wait_until(lambda: True)
 """
-REQUESTS = ("({}): pass", "(request): request.getfixturevalue('{}')")
+REQUESTS = ("({}): pass", "(request): request.getfixturevalue('{}')", "(factory): factory('{}')")
+FACTORY = """
+import pytest
+from conftest import ended
+
+@pytest.fixture(scope="session")
+def factory(request): return lambda name: request.getfixturevalue(name)
+"""
 
 
 def test_a_shared_program_concerns_the_fixtures_that_have_requested_it_in_any_way(tmp_path):
     cases = list(product(REQUESTS, REQUESTS, [*REQUESTS, "(): pass"], ["", "{}"]))
-    suite = "import pytest\nfrom conftest import ended\n"
+    suite = FACTORY
     for n, (outer, *of_service) in enumerate(cases):
         middle, earlier, also = (each.format(f"service_{n}") for each in of_service)
         suite += CHAIN.format(n=n, outer=outer.format(f"middle_{n}"), middle=middle, earlier=earlier, also=also)
     failed = failed_tests(run(tmp_path, "-rf", "--tb=no", conftest=CONFTEST, test_it=suite, code=1))
-    assert [name for name in failed if not name.startswith("first")] == [f"cached_{n}" for n in range(len(cases))]
+    expected = [f"{name}_{n}" for n in range(len(cases)) for name in ("cached", "later")]
+    assert [name for name in failed if not name.startswith("first")] == expected
 
 
 REVIVED = """

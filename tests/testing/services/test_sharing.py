@@ -29,7 +29,7 @@ def test_a_test_restarts_and_checks_only_the_programs_that_it_can_use(end):
             is_here = servers != "other:9092"
             is_shared = is_here and not is_orphan and (is_used or is_dynamic)
             is_seen = is_here and (is_used or (is_orphan and end != "close"))
-            assert sharing.begin_test(servers) == [program] * (is_shared and end == "crash"), case
+            assert sharing.begin_test(servers) == [program] * (is_here and not is_orphan and end == "crash"), case
             assert len(world.processes) == 1 + (is_shared and reads and end in ("stop", "quit")), case
             assert sharing.used_programs(servers) == [program] * is_seen, case
             assert bool(failure_of(sharing.check_programs, servers)) == (is_seen and end == "crash"), case
