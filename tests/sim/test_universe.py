@@ -14,13 +14,14 @@ from tests.sim.universe.runner import find, run_seed, run_seeds
 SEEDS = 12
 MAX_EVENTS = 120_000
 """The event limit of one seed. 20,000 events take about a second of CPU time."""
-REGRESSION_SEEDS = (521, 615, 622, 724, 460370792)
-"""Seeds that found bugs. A change in event order changes these runs, so unit tests also cover each bug.
+REGRESSION_SEEDS = (521, 615, 622, 724, 900079, 460370792)
+"""Seeds that found bugs. A change in event order changes these runs, so unit tests also cover each broker bug.
 
 - 521: a broker delivered share group records after it had stopped sharing them.
 - 615: the simulation cut the power of two nodes at once.
 - 622: a client accepted a deposed leader's claim that its position was lost.
 - 724: an idle replica stayed out of the ISR after its broker had been fenced.
+- 900079: a check reported a valid batch as truncated, because its torn write had lost only zeros.
 - 460370792: a probe took the transaction that its own late AddPartitionsToTxn had opened for the finished one.
 """
 PARTS = 3
@@ -46,10 +47,9 @@ def test_cluster_invariants_hold_under_faults(part: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.full
-def test_regression_seeds_pass() -> None:
-    assert [result.failure for seed in REGRESSION_SEEDS for result in run_seeds(seed, 1)] == [""] * len(
-        REGRESSION_SEEDS
-    )
+@pytest.mark.parametrize("seed", REGRESSION_SEEDS)
+def test_regression_seeds_pass(seed: int) -> None:
+    assert [result.failure for result in run_seeds(seed, 1)] == [""]
 
 
 @pytest.mark.slow

@@ -96,12 +96,17 @@ def file_at(disk: SimulatedDisk, path: str) -> FaultyNode | None:
     return found if isinstance(found, FaultyNode) else None
 
 
+def _padded(stored: bytearray, size: int) -> bytearray:
+    """Add the zeros that the simulated disk omits. They complete a batch whose torn write has lost only zeros."""
+    return stored if len(stored) >= size else stored.ljust(size, b"\0")
+
+
 def durable_contents(disk: SimulatedDisk, path: str) -> bytearray:
     """Return the bytes at `path` that survive every power cut; none if the file's name is not durable."""
     node: object = disk._root
     for name in filter(None, path.split("/")):
         node = node.durable.get(name) if isinstance(node, FaultyDirectory) else None
-    return node.durable if isinstance(node, FaultyNode) else bytearray()
+    return _padded(node.durable, node.durable_size) if isinstance(node, FaultyNode) else bytearray()
 
 
 @contextmanager
@@ -162,7 +167,7 @@ class StoredLog:
         if file is None or file.size < segment.size:
             raise Violation(f"{path} is missing or shorter than its segment of {segment.size} bytes")
         try:
-            batches = list(parse_batches(file.content, position, segment.size))
+            batches = list(parse_batches(_padded(file.content, segment.size), position, segment.size))
         except CorruptBatch as error:
             raise Violation(f"{path} is in use and corrupt: {error}") from error
         if batches[0].base < segment.base_offset:
@@ -176,14 +181,15 @@ class StoredLog:
             if file is None or not segment.size:
                 continue
             durable = durable_contents(self.disk, segment.data.path)
-            if self.log.config.compact:
-                durable = file.durable  # A cleaned segment is durable under a temporary name first.
-            if durable[: segment.size] == file.content[: segment.size]:
+            if self.log.config.compact:  # A cleaned segment is durable under a temporary name first.
+                durable = _padded(file.durable, file.durable_size)
+            content = _padded(file.content, segment.size)
+            if durable[: segment.size] == content[: segment.size]:
                 continue
             position = 0
-            for batch in parse_batches(file.content, 0, segment.size):
+            for batch in parse_batches(content, 0, segment.size):
                 following = position + batch.size
-                if durable[position:following] != file.content[position:following]:
+                if durable[position:following] != content[position:following]:
                     return batch.base
                 position = following
         return self.log.log_end_offset
