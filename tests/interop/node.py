@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import json
 import os
 import shutil
@@ -29,15 +30,24 @@ def require_packages(programs: Path, cache: Path) -> Path:
         if shutil.which(program) is None:
             pytest.skip(f"needs Node: no `{program}` on the path")
     wanted, there = (programs / "package.json").read_text(), cache / "package.json"
-    if not (cache / "node_modules" / ".package-lock.json").exists() or there.read_text() != wanted:
-        cache.mkdir(parents=True, exist_ok=True)
-        there.write_text(wanted)
-        fetch = ["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", str(cache)]
-        done = subprocess.run(fetch, capture_output=True, text=True, timeout=FETCH_TIMEOUT_S, check=False)
-        if done.returncode:
-            (cache / "node_modules" / ".package-lock.json").unlink(missing_ok=True)
-            pytest.skip(f"needs packages that npm could not fetch: {done.stderr.strip()[-300:]}")
+    cache.mkdir(parents=True, exist_ok=True)
+    with (cache / "install.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # pytest's workers share the cache
+        if not (cache / "node_modules" / ".package-lock.json").exists() or there.read_text() != wanted:
+            _install(wanted, cache)
     return cache / "node_modules"
+
+
+def _install(package_json: str, cache: Path) -> None:
+    """Install from scratch, because npm takes the empty directories of an interrupted run for installed packages."""
+    shutil.rmtree(cache / "node_modules", ignore_errors=True)
+    (cache / "package-lock.json").unlink(missing_ok=True)
+    (cache / "package.json").write_text(package_json)
+    fetch = ["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", str(cache)]
+    done = subprocess.run(fetch, capture_output=True, text=True, timeout=FETCH_TIMEOUT_S, check=False)
+    if done.returncode:
+        (cache / "node_modules" / ".package-lock.json").unlink(missing_ok=True)
+        pytest.skip(f"needs packages that npm could not fetch: {done.stderr.strip()[-300:]}")
 
 
 def run_node(program: str, words: Any) -> Any:
