@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import shutil
@@ -26,6 +25,7 @@ def require_kafkajs() -> Path:
 
 def require_packages(programs: Path, cache: Path) -> Path:
     """Install the packages of `programs` into `cache` and return its node_modules directory, or skip the test."""
+    fcntl = pytest.importorskip("fcntl", reason="locking the package cache needs POSIX")
     for program in ("node", "npm"):
         if shutil.which(program) is None:
             pytest.skip(f"needs Node: no `{program}` on the path")
