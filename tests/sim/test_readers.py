@@ -246,6 +246,32 @@ async def test_an_export_is_complete_or_fails(world: World, event: str, error: s
             await values_of(export)
 
 
+@pytest.mark.parametrize("event", ["replace", "restore"])
+@pytest.mark.parametrize("group", [None, "kitchen"])
+@simulated(brokers=1)
+async def test_an_export_starts_again_if_the_log_changes_after_its_end_was_read(
+    world: World, monkeypatch, group: str | None, event: str
+) -> None:
+    topic = await new_topic(world)
+    await topic.save()
+    for _ in range(5):  # more records than the changed log will have
+        await topic.write()
+    offsets = Consumer.offsets
+
+    async def change_afterwards(*arguments):
+        monkeypatch.setattr(Consumer, "offsets", offsets)
+        ends = await offsets(*arguments)
+        await (topic.replace(partitions=1) if event == "replace" else topic.restore())
+        await topic.write()
+        return ends
+
+    monkeypatch.setattr(Consumer, "offsets", change_afterwards)
+    export = Consume(world, monkeypatch, group=group, follow=False, from_start=True)
+    await export.catch_up()
+    assert export.run.task.done()
+    assert [entry.value for entry in export.output] == topic.state.logs[0].values
+
+
 @simulated(config={"min.insync.replicas": "2"})
 async def test_an_export_survives_leader_changes(world: World) -> None:
     topic = await new_topic(world)

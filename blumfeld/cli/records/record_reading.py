@@ -15,7 +15,7 @@ from blumfeld.cli.records.consume_options import ConsumeOptions
 from blumfeld.cli.records.record_output import RecordPrinter
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
-from blumfeld.client.consumer.position import Cause, Jump, Position, reconcile_all, refuse_jump
+from blumfeld.client.consumer.position import Cause, Jump, Position, in_unchanged_logs, reconcile_all, refuse_jump
 from blumfeld.client.consumer.reader import Reader
 from blumfeld.client.consumer.time_lookup import first_offsets_at
 from blumfeld.client.errors import CorruptRecords
@@ -48,16 +48,22 @@ async def print_from_positions(cluster: ClusterClient, options: ConsumeOptions, 
     if options.read_committed and options.stops_at_end:
         for name in options.topics:
             await _warn_of_open_transactions(cluster, name, partitions)
-    ends = {name: await consumer.offsets(name, partitions, LATEST) for name in options.topics}
     offset = 0 if options.from_start and options.offset is None else options.offset
-    positions = {name: await _start_positions(cluster, name, ends[name], offset, options.timestamp) for name in ends}
-    total = sum(max(ends[name][index] - at, 0) for name in ends for index, at in positions[name].items())
-    if options.stops_at_end:
-        reader = Reader(cluster, consumer, positions, stop_at=ends)
-    else:
-        reader = Reader(cluster, consumer, positions, on_jump=_JumpNotices().report, selected=partitions)
+
+    async def start_reader() -> tuple[Reader, dict[str, dict[int, int]], int]:
+        """Return the reader, the end offsets and the number of offsets before them."""
+        ends = {name: await consumer.offsets(name, partitions, LATEST) for name in options.topics}
+        starts = {name: await _start_positions(cluster, name, ends[name], offset, options.timestamp) for name in ends}
+        if options.stops_at_end:
+            reader = Reader(cluster, consumer, starts, stop_at=ends)
+        else:
+            reader = Reader(cluster, consumer, starts, on_jump=_JumpNotices().report, selected=partitions)
+        total = sum(max(ends[name][index] - at, 0) for name in ends for index, at in starts[name].items())
+        await reader.check_positions()
+        return reader, ends, total
+
+    reader, ends, total = await in_unchanged_logs(cluster, options.topics, start_reader)
     if options.tail is not None:
-        await reader.check_positions()  # the logs can change while the tail is printed
         await _print_tail(cluster, options, options.tail, ends, printer)
         if printer.printed and (options.stops_at_end or printer.printed == options.count):
             return
@@ -207,12 +213,13 @@ async def print_in_group(cluster: ClusterClient, options: ConsumeOptions, group:
             metadata = await cluster.topic_now(topic, leading=ends[topic])
             ends[topic] = await reconcile_all(cluster, metadata, ends[topic], refuse_jump)
 
-    for topic in topics:
-        await cluster.topic(topic, leading=())
-        if not follow:
+    async def find_ends() -> None:
+        for topic in () if follow else topics:
             found = await Consumer(cluster, read_committed=read_committed).offsets(topic, None, LATEST)
             ends[topic] = {index: Position(end) for index, end in found.items()}
-    await cluster.retry(check_ends)
+        await cluster.retry(check_ends)
+
+    await in_unchanged_logs(cluster, topics, find_ends)  # it also reports a missing topic
     if follow and sys.stderr.isatty():
         click.echo(f"Waiting for records in group {group}. Press Ctrl-C to stop, or use --no-follow.", err=True)
     remaining = options.count

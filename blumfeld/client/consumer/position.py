@@ -10,9 +10,9 @@ reader's own epoch is not enough: a restore can bring back a log that lacks it, 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Container, Mapping
+from collections.abc import Awaitable, Callable, Collection, Container, Mapping
 from enum import Enum
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from blumfeld.client.errors import ClientError, RequestFailed, check
 from blumfeld.protocol.errors import ErrorCode
@@ -23,6 +23,8 @@ from blumfeld.protocol.offsets import list_offsets_request
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
+
+T = TypeVar("T")
 
 NO_EPOCH: Final = -1
 MAX_EPOCHS: Final = 3
@@ -147,6 +149,23 @@ async def reconcile_all(
         if jump.partition in result:
             result[jump.partition] = jump.position._replace(offset=offset)
     return result
+
+
+async def in_unchanged_logs(cluster: ClusterClient, topics: Collection[str], look_up: Callable[[], Awaitable[T]]) -> T:
+    """Repeat `look_up` until the topics keep their IDs and leader epochs while it runs, and return its result.
+
+    ListOffsets names a topic without its ID, so a position could otherwise take its offset from an earlier log.
+    """
+
+    async def identify_logs() -> list[tuple[bytes, dict[int, int]]]:
+        found = [await cluster.topic(name, leading=()) for name in topics]
+        return [(topic.topic_id, _leader_epochs(topic, range(len(topic.partitions)))) for topic in found]
+
+    while True:
+        logs = await identify_logs()
+        result = await look_up()
+        if await identify_logs() == logs:
+            return result
 
 
 async def _describe_logs(
