@@ -317,7 +317,7 @@ class World:
         self.log.close()
         self.model.flushed = self.model.end
         for name, offsets in (
-            *self.home.checkpoint_recovery([self.log]),
+            *self.home.checkpoint_recovery([self.log], closed=True),
             *self.home.checkpoint_high_watermarks([self.log]),
         ):
             self.home.write_checkpoint(name, offsets)
