@@ -33,6 +33,16 @@ SERVICE = [sys.executable, str(Path(__file__).with_name("migrating.py"))]
 TABLES = "select tablename from pg_tables where schemaname = 'public'"
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _without_autovacuum(postgres_server):
+    """An autovacuum worker that visits a locked database waits too, and `waiting_count` would take it for a client."""
+    for statement in ("alter system set autovacuum = off", "select pg_reload_conf()"):
+        sql(f"{postgres_server}/postgres", statement)
+    yield
+    for statement in ("alter system reset autovacuum", "select pg_reload_conf()"):
+        sql(f"{postgres_server}/postgres", statement)
+
+
 def name_of(url):
     return urlsplit(url).path[1:]
 
