@@ -121,7 +121,8 @@ class Script:
             return sorted(items, key=lambda item: json.dumps(item, sort_keys=True))
         if isinstance(value, Struct):
             return self._normalize(value, version)
-        if name in PLACEHOLDERS and value not in NULL_VALUES and value != ZERO_UUID:
+        is_first_producer = (name, value) == ("producer_id", 0)  # only Apache Kafka counts from 0
+        if is_first_producer or (name in PLACEHOLDERS and value not in NULL_VALUES and value != ZERO_UUID):
             return PLACEHOLDERS[name]
         if isinstance(value, bytes | bytearray | memoryview):
             return self._bytes(name, bytes(value))

@@ -317,7 +317,7 @@ def describe_transactions(script: Script) -> None:
         ask(f"state {state}", state_filters=[state], transactional_id_pattern="looked.*")
     ask("state in small letters", state_filters=["ongoing"], transactional_id_pattern="looked.*")
     ask("by producer", producer_id_filters=[producer.producer_id])
-    ask("by a producer that is none", producer_id_filters=[1])
+    ask("by a producer that is none", producer_id_filters=[1 << 60])
     for duration in (-1, 0, HOUR_MS):
         ask(f"duration {duration}", duration_filter=duration, transactional_id_pattern="looked.*")
     for pattern in ("looked-at", "looked", "^looked-at$", "", "[", "(?i)LOOKED-AT", "lo+ked.*|x"):
