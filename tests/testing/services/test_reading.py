@@ -76,7 +76,7 @@ def test_a_timeout_says_that_the_program_never_connected(kafka):
 @pytest.mark.full
 def test_a_timeout_names_the_topic_that_the_program_reads_instead(kafka):
     kafka.topic("guests")
-    with pytest.raises(TimeoutError, match="it connected, and fetched guests; its group greeter is Stable"):
+    with pytest.raises(TimeoutError, match=r"it connected, and fetched guests; check that reads= .*greeter is Stable"):
         kafka.run(["python", GREETER, "classic"], reads="guest", timeout=5)
 
 
