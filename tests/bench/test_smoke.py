@@ -75,6 +75,7 @@ def test_history_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], m
 
 @pytest.mark.interop
 @pytest.mark.full
+@pytest.mark.timeout(workloads.BUILD_TIMEOUT_S + 60)  # With an empty cache, Go compiles its standard library first.
 @pytest.mark.skipif(shutil.which("go") is None, reason="the load generator requires Go")
 def test_workloads_benchmark_fills_every_row_for_both_checkouts(capsys: pytest.CaptureFixture[str]) -> None:
     size = ["--rounds", "1", "--nodes", "1", "--only", "small", "--seconds", "2", "--warm-up", "0"]
