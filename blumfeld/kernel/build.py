@@ -21,7 +21,7 @@ _KERNEL = Path(__file__).absolute().parent
 _PACKAGE = _KERNEL.parent
 _NAMING = runpy.run_path(str(_KERNEL / "naming.py"))
 _LIBRARY: str = _NAMING["REQUEST_PATH_LIBRARY"]
-_OPTIMIZATION = "2"
+_OPTIMIZATION = os.environ.get("MYPYC_OPT_LEVEL") or "2"
 # Without site-packages, the generated code does not depend on the packages that happen to be installed.
 _SETUP = """
 import os, sys
