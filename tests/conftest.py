@@ -52,6 +52,17 @@ def _own_runtime_directory(tmp_path_factory: pytest.TempPathFactory) -> Iterator
         yield
 
 
+@pytest.fixture(scope="session", autouse=True)
+def _processes_without_hypothesis() -> Iterator[None]:
+    """Keep the Hypothesis plugin out of the pytest processes that tests start, because it doubles their CPU time.
+
+    This is a fixture because xdist workers, which need the plugin, would inherit a variable that is set earlier.
+    """
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYTEST_ADDOPTS", "-p no:hypothesispytest", prepend=" ")
+        yield
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield

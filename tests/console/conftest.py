@@ -70,7 +70,7 @@ async def chromium() -> AsyncIterator[Chromium]:
     if path is None:
         pytest.skip(f"no browser: install Debian's chromium, or name one by {PROGRAM}")
     async with async_playwright() as playwright:
-        browser = await playwright.chromium.launch(executable_path=path, args=[*QUIETLY])
+        browser = await playwright.chromium.launch(executable_path=path, args=[*QUIETLY, "--disable-gpu"])
         yield browser
         await browser.close()
 

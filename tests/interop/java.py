@@ -10,7 +10,10 @@ import pytest
 from bench.peers.jars import JarsMissing, kafka_jars
 from tests.interop.java_classes import class_archive_options
 
-QUICK = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m", "-Dfile.encoding=UTF-8")
+QUICK = (
+    *("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m", "-Dfile.encoding=UTF-8"),
+    *("-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"),
+)
 
 
 def require_java() -> list[str]:

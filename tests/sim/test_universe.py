@@ -10,6 +10,7 @@ import pytest
 from tests.sim.universe.faults import FAULTS
 from tests.sim.universe.planted_bugs import PLANTS, Patcher
 from tests.sim.universe.runner import find, run_seed, run_seeds
+from tests.sim.universe.world import SECONDS
 
 SEEDS = 12
 MAX_EVENTS = 120_000
@@ -53,8 +54,9 @@ def test_regression_seeds_pass(seed: int) -> None:
 
 
 @pytest.mark.slow
-def test_simulation_is_deterministic() -> None:
-    assert run_seed(1).fingerprint == run_seed(1).fingerprint
+@pytest.mark.parametrize("seconds", [15, pytest.param(SECONDS, marks=pytest.mark.full)])
+def test_simulation_is_deterministic(seconds: float) -> None:
+    assert run_seed(1, seconds=seconds).fingerprint == run_seed(1, seconds=seconds).fingerprint
 
 
 @pytest.mark.slow

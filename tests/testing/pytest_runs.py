@@ -9,8 +9,7 @@ from pathlib import Path
 from textwrap import dedent
 
 PATIENCE_S = 200.0
-PYTEST = [sys.executable, "-m", "pytest", "-c", os.devnull, "-p", "no:hypothesispytest"]
-"""The pytest command, without the Hypothesis plugin, which would more than double the start-up time."""
+PYTEST = [sys.executable, "-m", "pytest", "-c", os.devnull]
 
 
 def run(directory: Path, *arguments: str, conftest: str = "", code: int = 0, **files: str) -> str:

@@ -15,7 +15,7 @@ import pytest
 from tests.interop.node import require_kafkajs
 
 EXAMPLES = Path(__file__).parents[2] / "examples" / "chaos"
-PYTEST = [sys.executable, "-m", "pytest", "-p", "no:hypothesispytest", "-p", "no:cacheprovider", "-p", "no:asyncio"]
+PYTEST = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-p", "no:asyncio"]
 TESTS = re.findall(r"^def (test_\w+)", (EXAMPLES / "test_services.py").read_text(encoding="utf-8"), re.MULTILINE)
 CAUSES = {
     "test_each_order_is_placed_once": "are the same record.*`checkout`, which is not idempotent",

@@ -40,7 +40,7 @@ def reader_environment() -> dict[str, str]:
     return {
         **{name: value for name, value in os.environ.items() if not name.startswith(("KAFKA_", "PYTEST_"))},
         "PATH": os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]]),
-        "PYTEST_ADDOPTS": "-p no:asyncio -p no:hypothesispytest",
+        "PYTEST_ADDOPTS": f"{os.environ['PYTEST_ADDOPTS']} -p no:asyncio",
         "PYTHONDONTWRITEBYTECODE": "1",  # an edit within a second that keeps the size would go unnoticed
     }
 
@@ -99,7 +99,7 @@ def test_testing_guides_pass_as_one_suite(tmp_path: Path, reader_environment: di
     for number, block in enumerate(blocks):
         (tmp_path / f"test_example_{number:02}.py").write_text(block)
     shutil.copy(tmp_path / "test_billing.py", tmp_path / "test_last.py")  # no example may disturb the shared service
-    run_suite(tmp_path, {**reader_environment, "PYTEST_ADDOPTS": "-p no:hypothesispytest"})
+    run_suite(tmp_path, {**reader_environment, "PYTEST_ADDOPTS": os.environ["PYTEST_ADDOPTS"]})
 
 
 FAKE_DOCKER = """#!/bin/sh

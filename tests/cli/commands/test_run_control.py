@@ -87,7 +87,7 @@ def test_pytest_reports_the_second_broker_and_inherits_the_seed(tmp_path: Path) 
         "    assert kafka.bootstrap_servers != os.environ['KAFKA_BOOTSTRAP_SERVERS']\n"
         "    assert kafka.cluster.control().call('chaos') is not None\n"
     )
-    quick = ["-q", "-W", "error", "-p", "no:hypothesispytest", "-p", "no:asyncio"]
+    quick = ["-q", "-W", "error", "-p", "no:asyncio"]
     done = blumfeld("run", "--chaos", "--", sys.executable, "-m", "pytest", *quick, str(tmp_path))
     assert done.returncode == 0, done.stdout
     assert re.search(r"fixtures and \$KAFKA_BOOTSTRAP_SERVERS \(127.0.0.1:\d+\) name different brokers", done.stdout)
@@ -132,7 +132,7 @@ if __name__ == "__main__":
 def run_suite(directory: Path, options: list[str], *pytest_options: str):
     (directory / "test_suite.py").write_text(CHAOS_SUITE)
     (directory / "pytest.ini").write_text("[pytest]\nkafka_chaos_exempt = client:setup-*\n")
-    quick = ["-q", "--strict-markers", "-p", "no:hypothesispytest", "-p", "no:asyncio", *pytest_options]
+    quick = ["-q", "--strict-markers", "-p", "no:asyncio", *pytest_options]
     command = [sys.executable, "-m", "pytest", *quick, str(directory)]
     return blumfeld("run", "--chaos=5", "--chaos-faults", "lost-response", *options, "--", *command)
 

@@ -120,6 +120,6 @@ PLANTS: dict[Callable[[Patcher], None], int] = {
     keep_producer_state_after_truncation: 0,
     forget_votes: 0,
     accept_commits_of_zombie_members: 0,
-    truncate_without_a_copy: 1,
+    truncate_without_a_copy: 2,
 }
 """Each planted bug and the first seed that detects it. A change in event order may change these seeds."""

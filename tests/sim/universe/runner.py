@@ -16,7 +16,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.sim.universe.planted_bugs import Patcher
-from tests.sim.universe.world import World
+from tests.sim.universe.world import SECONDS, World
 from tests.sim.workers import workers
 
 
@@ -37,10 +37,10 @@ class SeedResult(NamedTuple):
     fingerprint: str
 
 
-def run_seed(seed: int, lines: int = 80) -> SeedResult:
-    """Run one seed, and keep the last `lines` lines of its trace."""
+def run_seed(seed: int, lines: int = 80, seconds: float = SECONDS) -> SeedResult:
+    """Run one seed with faults for `seconds`, and keep the last `lines` lines of its trace."""
     began = time.process_time()
-    result = _run_world(World(seed), lines)
+    result = _run_world(World(seed, seconds), lines)
     gc.collect()
     return result._replace(cpu_s=time.process_time() - began)
 

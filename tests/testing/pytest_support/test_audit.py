@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-PYTEST = [sys.executable, "-m", "pytest", "-p", "no:hypothesispytest", "-p", "no:cacheprovider", "-p", "no:asyncio"]
+PYTEST = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-p", "no:asyncio"]
 RUN = [sys.executable, "-m", "blumfeld", "run"]
 SUITE = """
 import os

@@ -14,7 +14,7 @@ import pytest
 
 from blumfeld.testing.pytest_support.chaos_options import separate_paths
 
-PYTEST = [sys.executable, "-m", "pytest", "-p", "no:hypothesispytest", "-p", "no:cacheprovider", "-p", "no:asyncio"]
+PYTEST = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-p", "no:asyncio"]
 SUITE = """
     import pytest
     from confluent_kafka import Producer
