@@ -51,7 +51,7 @@ async def print_from_positions(cluster: ClusterClient, options: ConsumeOptions, 
     offset = 0 if options.from_start and options.offset is None else options.offset
 
     async def start_reader() -> tuple[Reader, dict[str, dict[int, int]], int]:
-        """Return the reader, the end offsets and the number of offsets before them."""
+        """Return the reader, the end offsets, and the number of offsets between the start and the end."""
         ends = {name: await consumer.offsets(name, partitions, LATEST) for name in options.topics}
         starts = {name: await _start_positions(cluster, name, ends[name], offset, options.timestamp) for name in ends}
         if options.stops_at_end:
@@ -214,12 +214,15 @@ async def print_in_group(cluster: ClusterClient, options: ConsumeOptions, group:
             ends[topic] = await reconcile_all(cluster, metadata, ends[topic], refuse_jump)
 
     async def find_ends() -> None:
-        for topic in () if follow else topics:
+        for topic in topics:
             found = await Consumer(cluster, read_committed=read_committed).offsets(topic, None, LATEST)
             ends[topic] = {index: Position(end) for index, end in found.items()}
         await cluster.retry(check_ends)
 
-    await in_unchanged_logs(cluster, topics, find_ends)  # it also reports a missing topic
+    for topic in topics:
+        await cluster.topic(topic, leading=())
+    if not follow:
+        await in_unchanged_logs(cluster, topics, find_ends)
     if follow and sys.stderr.isatty():
         click.echo(f"Waiting for records in group {group}. Press Ctrl-C to stop, or use --no-follow.", err=True)
     remaining = options.count
