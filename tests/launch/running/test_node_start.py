@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import pytest
+from click.testing import CliRunner
 
+from blumfeld.cli.commands import up
 from blumfeld.launch.running.clusters import read_clusters
 from blumfeld.launch.running.node_start import check_can_start, start_node
 from blumfeld.launch.running.recorder import Recorder
@@ -57,7 +59,8 @@ def signals(machine, monkeypatch):
     [(2, [2], True), (2, [1, 2], False), (3, [1, 2], True), (3, [1, 2, 3], False), (4, [1, 2, 3], False)],
 )
 def test_a_start_waits_for_readiness_only_if_a_majority_runs(machine, signals, count, stopped, has_quorum):
-    assert start(machine, signals, with_stopped_nodes(machine, count, stopped), "nothing", "ready") == has_quorum
+    entry = start(machine, signals, with_stopped_nodes(machine, count, stopped), "nothing", "ready")
+    assert entry.is_ready == has_quorum
     assert signals.now_s == (3 if has_quorum else 1) * STEP_S
 
 
@@ -95,3 +98,32 @@ def test_only_a_stopped_child_with_free_ports_can_start(machine, monkeypatch, no
     else:
         with pytest.raises(StartError, match=message):
             check_can_start(read_clusters()[0], node_id)
+
+
+@pytest.mark.parametrize("lacking", ["", "is not a voter yet"])
+def test_a_node_that_is_not_a_full_member_starts_with_a_warning(machine, signals, monkeypatch, lacking):
+    Ports(monkeypatch)
+    recorder = with_stopped_nodes(machine, 3, [2])
+
+    def step():
+        if list(recorder.requests(START_REQUEST)) == [2]:
+            recorder.add_child(2, machine.spawn().pid, None)
+        else:
+            recorder.note_ready(2, lacking)
+
+    signals.on_step = step
+    result = CliRunner().invoke(up.command, ["-d", "--node", "2"])
+    assert (result.exit_code, "Warning: node 2 is not a voter yet." in result.output) == (0, bool(lacking))
+
+
+def test_what_a_node_lacks_is_written_only_if_it_changes_and_ends_with_its_process(machine, monkeypatch):
+    recorder, written = with_stopped_nodes(machine, 3, []), []
+    monkeypatch.setattr("blumfeld.launch.running.recorder.write_privately", lambda *_: written.append(lacks()))
+
+    def lacks():
+        return recorder.record.nodes[1].lacking
+
+    for lacking in "is copying", "is copying", "", "", "is copying":
+        recorder.note_ready(2, lacking)
+    recorder.add_child(2, machine.spawn().pid, None)
+    assert written == ["is copying", "", "is copying", ""]
