@@ -1,7 +1,6 @@
 """The temporary directories of recorded processes, and the removal of what ended processes leave behind.
 
-Invariant: only `down`, and an `up` that is starting, remove the files of another process. On macOS, the start times
-that a long-lived process sees can shift, so that running processes seem to have ended.
+Invariant: only `down`, and an `up` that is starting, remove the files of another process.
 """
 
 from __future__ import annotations

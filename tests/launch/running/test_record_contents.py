@@ -58,6 +58,21 @@ def test_a_process_on_macos_runs_until_it_has_exited(monkeypatch, status, starte
     assert Process.of(7).started == started
 
 
+@pytest.mark.parametrize("adjusts", [True, False], ids=["psutil 7.2", "psutil 5.9"])
+def test_a_corrected_clock_on_macos_does_not_hide_a_process(monkeypatch, adjusts):
+    def adjusted(monotonic=False):
+        return 7.5 if monotonic else 7.5 + correction_s
+
+    correction_s, create_time = 0, adjusted if adjusts else lambda: 7.5
+    found = SimpleNamespace(status=lambda: "", create_time=create_time, _proc=SimpleNamespace(create_time=create_time))
+    monkeypatch.setattr(psutil, "Process", lambda pid: found)
+    monkeypatch.setattr(records, "sys", SimpleNamespace(platform="darwin"))
+    monkeypatch.setattr(records, "IS_SUPPORTED", True)
+    before = Process(7, str(found.create_time()))  # as earlier releases record it
+    correction_s = 2
+    assert (before.is_running, Process.of(7)) == (True, before)
+
+
 @pytest.mark.parametrize("is_supervisor", [True, False])
 def test_a_start_records_every_known_address_of_every_node(machine, is_supervisor):
     own = machine.spawn(os.getpid())
