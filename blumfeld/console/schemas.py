@@ -300,7 +300,7 @@ def avro(text: str) -> Reader:
     """Return a function that decodes Avro data. Raises ValueError if the schema is invalid."""
     codec = cast("AvroCodec", create_codec("AVRO", text))
     # Local schemas show bytes as UTF-8 text or hex, which `to_json_value` derives from the Python values.
-    return lambda data, _: codec.decode_with_branches(data, "if ambiguous")
+    return lambda data, _: codec.decode_with_branches(data, "if ambiguous", marks_times=True)
 
 
 def protobuf(text: str, message: str, imports: Path | None = None) -> Reader:

@@ -225,9 +225,12 @@ class DecodedContent(Content):
         found = self.decoded[part]
         if found is None or found.problem:
             return super().raw(part)
-        return (found.value if type(found.value) is str else to_json_text(found.value)).encode(
-            errors="backslashreplace"
-        )
+        is_text = isinstance(found.value, str)
+        return (found.value if is_text else to_json_text(found.value)).encode(errors="backslashreplace")
+
+    def decoded_value(self, part: str) -> Any:
+        found = self.decoded[part]
+        return None if found is None else found.value
 
     def parsed(self, part: str) -> Any:
         found = self.decoded[part]
@@ -344,7 +347,7 @@ class Matcher:
     Attributes:
         callbacks: The arguments `is_wanted` and `may_match` of `Scan`.
         problem: Why the first undecodable record was searched as raw bytes, or an empty string.
-        warning: The filter's first warning, or an empty string.
+        warnings: The filter's warnings, each once.
     """
 
     def __init__(self, search: Filter, decoder: Decoder, topic: str) -> None:
@@ -356,7 +359,7 @@ class Matcher:
             self._may_match if search and not self._decodes else None,
         )
         self.problem = ""
-        self.warning = ""
+        self.warnings = list(search.warnings)
 
     def _is_wanted(self, record: Record) -> bool:
         self._has_seen_record = True
@@ -364,7 +367,7 @@ class Matcher:
         self.problem = self.problem or _why_undecoded(record, {} if content is None else content.decoded)
         searched = Content(record) if content is None else content
         is_match = self._search.matches(searched)
-        self.warning = self.warning or searched.warning
+        self.warnings += [warning for warning in searched.warnings if warning not in self.warnings]
         return is_match
 
     def _may_match(self, payload: bytes) -> bool:
@@ -467,8 +470,7 @@ async def run_search(visit: Visit, search: Search) -> Result:
         (on, format_positions(start_positions)) if search.is_backward else (format_positions(start_positions), on)
     )
     notices = [*batch.damage[:5], *_jump_notices(visit, start.jumps), *_skipped_notices(search, start)]
-    if matcher.warning:
-        notices.append(matcher.warning)
+    notices += matcher.warnings
     if problem := matcher.problem:
         notices.append(f"The search could not decode some records, and searched their raw bytes instead. {problem}")
     is_new_log = any(jump.cause is not Cause.DELETED for jump in start.jumps)

@@ -24,6 +24,8 @@ async def test_pages_show_the_payload_and_downloads_the_stored_form(surfer: Surf
     found = await surfer.get(url(name, q="key.id=1.5 .op=r", columns=".after.day key.id"))
     assert [(row[".after.day"], row["key.id"]) for row in found.rows("records")] == [("2026-03-01", "1.50")]
     assert "orders 'noon' as text" in (await surfer.get(url(name, q=".after.at>noon"))).main
+    warned = (await surfer.get(url(name, q=".after.at=noon OR .after.day>2026-03-01 08:30"))).main
+    assert (warned.count("compares 'noon' as text"), warned.count("'08:30' as separate text")) == (1, 1)
 
     path = f"/topics/{name}/messages"
     shown, stored = await surfer.get(f"{path}/0/0"), await surfer.get(f"{path}/0/0?as=json")

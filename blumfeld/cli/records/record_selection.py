@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 import sys
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -54,7 +55,8 @@ class RecordSelector:
         self._is_endless = not options.stops_at_end  # so a warning cannot wait for the end
         self._decoder: RecordDecoder | None = None
         self._undecoded = 0
-        self._has_printed_filter_warning = False
+        self._filter_warnings: set[str] = set()
+        self._warn_once(options.where.warnings if options.where else ())
         registry = options.registry
         is_needed = bool(options.where) or not options.raw
         is_for_programs = options.raw or options.as_json or options.template is not None
@@ -128,13 +130,18 @@ class RecordSelector:
         return decoded is None or self._apply_filter(Content(*decoded))
 
     def _apply_filter(self, content: Content) -> bool:
-        """Return whether a record matches, and print the filter's first warning at once."""
+        """Return whether a record matches, and print the filter's new warnings at once."""
         assert self._where is not None
         is_match = self._where.matches(content)
-        if content.warning and not self._has_printed_filter_warning:
-            self._has_printed_filter_warning = True
-            click.echo(f"Warning: {content.warning}", err=True)
+        if content.warnings:
+            self._warn_once(content.warnings)
         return is_match
+
+    def _warn_once(self, warnings: Iterable[str]) -> None:
+        for warning in warnings:
+            if warning not in self._filter_warnings:
+                self._filter_warnings.add(warning)
+                click.echo(f"Warning: {warning}", err=True)
 
     def report(self) -> None:
         """Print how many records the filter had to compare undecoded, if any."""

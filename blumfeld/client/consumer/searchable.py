@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.client import connect_json, exact_json, record_json
 from blumfeld.client.dead_letter_source import NUMBER_HEADER_TRACES, readable_header
+from blumfeld.client.typed_times import DistantTime, NumericTime, Temporal
 
 if TYPE_CHECKING:
     from blumfeld.client.consumer.consumer import Consumed
@@ -39,16 +40,17 @@ class Content:
 
     The `part` argument of each method is "key" or "value". `decoded` holds the parts that a schema has decoded.
 
-    A subclass that can decode other formats overrides `text` and `parsed`.
+    A subclass that can decode other formats overrides `text`, `parsed` and `decoded_value`.
 
-    A filter sets `warning` if its result for this record is probably not what the user meant.
+    A filter adds to `warnings` if its result for this record is probably not what the user meant.
     """
 
-    __slots__ = ("_envelopes", "_folded", "_parsed", "_payloads", "record", "warning")
+    __slots__ = ("_decoded", "_envelopes", "_folded", "_parsed", "_payloads", "record", "warnings")
 
     def __init__(self, record: Consumed | Record, decoded: Mapping[str, Any] | None = None) -> None:
         self.record = record
-        self.warning = ""
+        self.warnings: list[str] = []
+        self._decoded = decoded
         self._folded: dict[tuple[str, bool], tuple[str, ...]] = {}
         self._parsed: dict[str, Any] = {}
         self._envelopes: dict[str, dict[str, Any] | None] = {}
@@ -67,6 +69,15 @@ class Content:
     def parsed(self, part: str) -> Any:
         """Parse the record's key or value as JSON, without caching. Return None if it is not JSON."""
         return parsed(self.raw(part))
+
+    def decoded_value(self, part: str) -> Any:
+        """Return the key or value as a schema has decoded it, or None."""
+        return self._decoded.get(part) if self._decoded else None
+
+    def typed_time(self, part: str) -> Temporal | NumericTime | DistantTime | None:
+        """Return the key or value if its schema declares all of it as a date or time, and otherwise None."""
+        value = self.decoded_value(part)
+        return value if isinstance(value, Temporal | NumericTime | DistantTime) else None
 
     def fields(self, part: str) -> Any:
         """Return the cached result of parsing the key or value, or None if it cannot be parsed."""

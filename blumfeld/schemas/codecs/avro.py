@@ -33,7 +33,7 @@ class AvroCodec(Codec):
     schema_type = "AVRO"
 
     def __init__(self, text: str, references: Mapping[str, str]) -> None:
-        self._readers: dict[tuple[bool, Naming], AvroReader] = {}
+        self._readers: dict[tuple[bool, Naming, bool], AvroReader] = {}
         try:
             self.root = cast("AvroSchema", parse("AVRO", text, references, lenient=True)).root
             _check_expansion(self.root)
@@ -55,21 +55,25 @@ class AvroCodec(Codec):
         return payload
 
     def decode(self, payload: bytes, message: str = "", *, as_json: bool = False) -> Any:
-        return self._decode(payload, as_json, "if ambiguous" if as_json else "never")
+        return self._decode(payload, as_json, "if ambiguous" if as_json else "never", marks_times=as_json)
 
-    def decode_with_branches(self, payload: bytes, naming: Naming) -> Any:
-        """Decode a payload to Python values, and name the branches of unions. Raises ValueError."""
-        return self._decode(payload, False, naming)
+    def decode_with_branches(self, payload: bytes, naming: Naming, *, marks_times: bool = False) -> Any:
+        """Decode a payload to Python values, and name the branches of unions. Raises ValueError.
 
-    def _decode(self, payload: bytes, as_json: bool, naming: Naming) -> Any:
+        With `marks_times`, dates and times become the classes that filters compare, as they do in the JSON form.
+        """
+        return self._decode(payload, False, naming, marks_times)
+
+    def _decode(self, payload: bytes, as_json: bool, naming: Naming, marks_times: bool) -> Any:
         if self._is_bytes:
             return bytes_to_json(payload) if as_json else payload
-        if (as_json, naming) not in self._readers:
+        form = as_json, naming, marks_times
+        if form not in self._readers:
             try:
-                self._readers[as_json, naming] = AvroReader(self.root, as_json=as_json, naming=naming)
+                self._readers[form] = AvroReader(self.root, as_json=as_json, naming=naming, marks_times=marks_times)
             except RecursionError:
                 raise ValueError("the Avro schema is nested too deeply") from None
-        return self._readers[as_json, naming].read(payload)
+        return self._readers[form].read(payload)
 
 
 def _check_expansion(root: Type) -> None:

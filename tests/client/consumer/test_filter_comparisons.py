@@ -55,15 +55,8 @@ def test_a_search_in_a_converted_payload_ignores_only_case_and_layout(text, is_f
     assert Needle(text).is_in(content_of(KEY), "value") == is_found
 
 
-@pytest.mark.parametrize(
-    ("stored", "example"),
-    [
-        ("2026-06-10T14:00:00Z", "2026-06-10T14:00:00Z"),
-        ("infinity", "2026-03-01T09:00:00"),
-        ("-infinity", "2026-03-01T09:00:00"),
-    ],
-)
-def test_the_warning_about_an_operand_that_is_no_time_gives_a_finite_example(stored, example):
+@pytest.mark.parametrize("stored", ["2026-06-10T14:00:00Z", "infinity", "-infinity"])
+def test_the_warning_about_an_operand_that_is_no_time_gives_a_finite_example(stored):
     content = content_of(envelope({"type": "string", "name": "io.debezium.time.ZonedTimestamp"}, stored))
     Filter("value>yesterday").matches(content)
-    assert content.warning.endswith(f"Use a form such as {example}.")
+    assert content.warnings[0].endswith("Use a form such as 2026-03-01T09:00:00.")

@@ -1,15 +1,16 @@
-"""Tests how filters compare Kafka Connect's dates and times with operands in other spellings."""
+"""Tests how filters compare Kafka Connect's times, and timestamps in plain text, with operands in other spellings."""
 
 from __future__ import annotations
 
-from types import SimpleNamespace
+import json
+from itertools import product
 
 import pytest
 
-from blumfeld.cli.records.record_selection import RecordSelector
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.consumer.filters import Content, Filter
 from tests.client.connect_records import envelope
+from tests.client.consumer.comparisons import TRUE_OPERATORS, true_operators
 
 
 def record(name, stored):
@@ -56,10 +57,9 @@ CASES = [
 @pytest.mark.parametrize(("stored", "order", "operand"), CASES)
 def test_an_operand_is_compared_by_its_value(stored, order, operand):
     for field in (".payload", "value"):
-        content, operators = Content(stored), ("<", "<=", "=", "!=", ">=", ">")
-        found = {each for each in operators if Filter(f'{field}{each}"{operand}"').matches(content)}
-        assert found == {"<": {"<", "<=", "!="}, "=": {"<=", "=", ">="}, ">": {">", ">=", "!="}}[order]
-        assert not content.warning
+        content = Content(stored)
+        assert true_operators(field, operand, content) == TRUE_OPERATORS[order]
+        assert not [warning for warning in content.warnings if "as text" in warning]
 
 
 @pytest.mark.parametrize("operand", ["2026-06-10 14", "2026-06-10T16:00+02:00", "06-10"])
@@ -85,20 +85,81 @@ def test_a_substring_can_have_another_spelling(operand):
         *((NINE, "2026-06-10"), (NINE, "9am"), (DAY, "06/10/2026"), (DAY, "2026-06-10+02:00")),
     ],
 )
-def test_other_text_causes_a_warning_only_if_it_is_ordered(stored, operand):
+def test_other_text_causes_a_warning(stored, operand):
     content = Content(stored)
     assert not Filter(f'.payload="{operand}"').matches(content)
-    assert not content.warning
     Filter(f'.payload>"{operand}"').matches(content)
-    assert f"orders {operand!r} as text" in content.warning
+    compared, ordered = content.warnings
+    assert f"compares {operand!r} as text" in compared
+    assert f"orders {operand!r} as text" in ordered
 
 
-async def test_consume_warns_once_at_the_first_such_record(capsys, monkeypatch):
-    monkeypatch.setattr("blumfeld.cli.records.record_selection.is_registry_disabled", lambda: True)
-    unset = dict.fromkeys(("stops_at_end", "registry", "raw", "as_json", "template"))
-    selector = RecordSelector(None, SimpleNamespace(where=Filter(".payload<noon"), **unset))
-    assert await selector.matches(AT)
-    assert capsys.readouterr().err.endswith("Use a form such as 2026-06-10T14:00:00.\n")
-    assert selector.may_match(AT)
-    selector.report()
-    assert not capsys.readouterr().err
+@pytest.mark.parametrize("stored", [record("Timestamp", 1781049600000), record("ZonedTimestamp", "2026-06-10T00:00Z")])
+@pytest.mark.parametrize(("operand", "order"), [("2026-06-09", ">"), ("2026-6-10", "="), ("2026-06-11", "<")])
+def test_a_date_is_its_midnight(stored, operand, order):
+    assert true_operators(".payload", operand, Content(stored)) == TRUE_OPERATORS[order]
+
+
+@pytest.mark.parametrize(
+    ("days", "order"),
+    [
+        *((days, ">") for days in (2146033979, -2147472692, -622191234, -622191233)),
+        *((days, "<") for days in (-2147472691, -625821272, -625821271)),
+    ],
+)
+def test_debeziums_infinite_dates_are_beyond_every_date(days, order):
+    content = Content(record("Date", days))
+    for operand in ("0001-01-01", "2026-12-31", "9999-12-31", "2026-03-01 9:00"):
+        assert true_operators(".payload", operand, content) == TRUE_OPERATORS[order]
+    assert Filter(f".payload={'infinity' if order == '>' else '-infinity'} .payload={days}").matches(content)
+    assert Filter(f".payload{order}2026 .payload{order}2026-03").matches(content)
+    assert not content.warnings
+
+
+def plain(text):
+    return Content(Consumed("t", 0, 0, 0, text.encode(), json.dumps({"at": text}).encode(), [("at", text.encode())]))
+
+
+LOCAL = {"2026-03-01T08:59:59.9": 0, "2026-03-01 9:00": 1, "2026-03-01T09:00:00.000": 1, "2026-03-01 10:00": 2}
+WITH_ZONE = {
+    "2026-03-01T10:00+02:00": 0,
+    "2026-03-01 09:00Z": 1,
+    "2026-02-28T23:00:00-10": 1,
+    "2026-03-01T08:00-0200": 2,
+}
+"""Timestamps and their ranks in time."""
+
+
+@pytest.mark.parametrize("field", [".at", "key", "header.at"])
+def test_plain_text_is_compared_by_time_only_if_both_sides_have_a_zone_or_neither(field):
+    ranks = LOCAL | WITH_ZONE
+    for value, operand in product(ranks, repeat=2):
+        content, is_by_time = plain(value), (value in LOCAL) == (operand in LOCAL)
+        left, right = (ranks[value], ranks[operand]) if is_by_time else (value, operand)
+        order = "=" if left == right else "<" if left < right else ">"
+        assert true_operators(field, operand, content) == TRUE_OPERATORS[order], (value, operand)
+        advice = "Remove the zone." if value in LOCAL else "Add Z or an offset such as +01:00."
+        assert [warning.endswith(advice) for warning in content.warnings] == ([] if is_by_time else [True, True])
+
+
+@pytest.mark.parametrize(
+    ("value", "operand", "is_warned"),
+    [
+        *(("2026-03-01T09:00:00Z", operand, False) for operand in ("2026", "2026-03", "2026-03-01", "a", "infinity")),
+        ("2026-03-01T09:00:00Z", "2026-03-01T10", False),
+        ("2026-03-01T09:00:00Z", "2026-03-01 10", True),
+        ("2026-03-01T09:00:00Z", "2026-03-01T10:00 CET", True),
+        ("2026-03-01T09:00:00+01:00[Europe/Paris]", "2026-03-01 10:00Z", True),
+        ("2026-03-01 09:00:00 INFO started", "2026-03-01 10:00", False),
+        *((value, "2026-03-01 10:00", False) for value in ("2026-03-01", "infinity", "n/a", "9:00")),
+    ],
+)
+def test_other_plain_text_keeps_the_order_of_the_text(value, operand, is_warned):
+    content = plain(value)
+    assert Filter(f'.at>"{operand}"').matches(content) == (value > operand)
+    assert bool(content.warnings) == is_warned
+
+
+@pytest.mark.parametrize("field", [".at", "key", "header.at"])
+def test_a_batch_with_another_spelling_of_a_timestamp_is_not_skipped(field):
+    assert Filter(f"{field}=2026-03-01T10:00+01:00").may_match(b"2026-02-28T23:00:00-10")
