@@ -7,7 +7,7 @@ byte-order mark are decoded in their actual encoding.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from blumfeld.config.values import ConfigError
 
@@ -41,11 +41,11 @@ def parse_properties(content: bytes, source: str = "properties file") -> dict[st
     return properties
 
 
-def decode(content: bytes) -> str:
+def decode(content: bytes, fallback: Callable[[bytes], str] | None = None) -> str:
     """Decode a text file, detecting its encoding.
 
     A byte-order mark or UTF-16 is detected first. Otherwise UTF-8 is tried, and then Latin-1. Latin-1 accepts every
-    byte, so the ASCII parts of a file in another code page are still decoded correctly.
+    byte, so the ASCII parts of a file in another code page are still decoded correctly. `fallback` replaces Latin-1.
     """
     from json import detect_encoding
 
@@ -54,7 +54,8 @@ def decode(content: bytes) -> str:
         return content.decode(encoding)
     except UnicodeDecodeError:
         if encoding.startswith("utf-8"):
-            return content.removeprefix(b"\xef\xbb\xbf").decode("latin-1")
+            content = content.removeprefix(b"\xef\xbb\xbf")
+            return content.decode("latin-1") if fallback is None else fallback(content)
         return content.decode(encoding, "replace")
 
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from blumfeld.node.ready_file import Ready
 
 START_TIMEOUT_S: Final = 90.0
-_INPUT_WARNINGS: Final = (" Seed topic", "Warning: --", "Warning: ACL rule ")
+_INPUT_WARNINGS: Final = (" Seed topic", "Warning: --", "Warning: ACL rule ", "Warning: The seed ")
 _VARIABLE_WARNING: Final = "Warning: The test brokers "
 _CONTROL_PORT_VARIABLE: Final = "KAFKA_BLUMFELD_CONTROL_PORT"
 

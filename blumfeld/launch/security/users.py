@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from blumfeld.config.properties import escape
-from blumfeld.launch.text_files import read_text_file
+from blumfeld.launch.text_files import print_warning, read_text_file
 from blumfeld.node.errors import StartError
 from blumfeld.security.sasl.jaas import format_login_module
 from blumfeld.security.sasl.plain import MODULE_CLASS, USER_PREFIX
@@ -34,10 +34,13 @@ SALT_BYTES: Final = 18
 _CHANGE_HINT: Final = "Change the users with `blumfeld users` or `kafka-configs --entity-type users`"
 
 
-def read_users(given: Iterable[str], get_password: Callable[[str], str]) -> dict[str, str]:
+def read_users(
+    given: Iterable[str], get_password: Callable[[str], str], warn: Callable[[str], None] = print_warning
+) -> dict[str, str]:
     """Parse `--user` values into passwords by user name. Raises StartError and OSError.
 
     A value is `NAME:PASSWORD`, `NAME` (`get_password` supplies the password), or `@FILE` with one such value per line.
+    `warn` is called for each password in a file that begins or ends with a space.
     """
     users = {}
     for text in given:
@@ -46,6 +49,11 @@ def read_users(given: Iterable[str], get_password: Callable[[str], str]) -> dict
             users[name] = password if colon else get_password(name)
             if not name or not users[name]:
                 raise StartError(f"--user must be NAME:PASSWORD, and neither part may be empty{location}")
+            if location and password != password.strip():
+                warn(
+                    f"--user: the password of {name} begins or ends with a space{location}. Clients must send that "
+                    "space too. Remove it unless it belongs to the password."
+                )
     return users
 
 

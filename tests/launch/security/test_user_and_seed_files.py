@@ -8,6 +8,7 @@ import pytest
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 
+from blumfeld.config.properties import parse_properties
 from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.launch.security.users import read_users
 from blumfeld.launch.seed.seed_file import Seed, SeedError, read_seed
@@ -41,6 +42,52 @@ def test_an_invalid_user_line_is_named_without_its_password(tmp_path: Path) -> N
     with pytest.raises(StartError, match="line 2") as raised:
         users_of(tmp_path / "users", b"sam:secret\n:hush\n")
     assert "hush" not in str(raised.value)
+
+
+@pytest.mark.parametrize("password", [" hush", "hush ", " hush ", "\thush", "hush\xa0", "hush", "hu sh"])
+@pytest.mark.parametrize("line_end", ["", "\n", "\r\n"])
+def test_a_space_around_a_password_in_a_file_is_kept_with_a_warning(tmp_path, capsys, password, line_end):
+    assert users_of(tmp_path / "users", f"ada:x\n  sam:{password}{line_end}".encode())["sam"] == password
+    warning = capsys.readouterr().err
+    if password in ("hush", "hu sh"):
+        assert not warning
+    else:
+        assert warning.startswith("Warning: --user: the password of sam begins or ends with a space")
+        assert ("line 2" in warning, "hush" in warning, warning.count("\n")) == (True, False, 1)
+
+
+def test_a_password_that_is_not_in_a_file_causes_no_warning(tmp_path, capsys):
+    (tmp_path / "users").write_text("ada\n")
+    assert read_users(["sam: x", f"@{tmp_path / 'users'}"], lambda name: " y") == {"sam": " x", "ada": " y"}
+    assert not capsys.readouterr().err
+
+
+SEEDS = {
+    "seed.json": '{"topics": {"t": {"records": ["TEXT"]}}}',
+    "seed.yaml": 'topics:\n  t:\n    records: ["TEXT"]\n',
+    "seed.toml": '[topics.t]\nrecords = ["TEXT"]\n',
+}
+
+
+@pytest.mark.parametrize("name", SEEDS)
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+def test_only_a_seed_in_windows_1252_causes_a_warning(tmp_path, capsys, name, encoding):
+    text = "it\u2019s 5 € für Œ"
+    (tmp_path / name).write_bytes(SEEDS[name].replace("TEXT", text).encode(encoding))
+    assert read_seed(tmp_path / name).topics[0].records[0].value == text.encode()
+    assert capsys.readouterr().err.count(f"{name} is not UTF-8, so it is read as Windows-1252") == (
+        encoding == "cp1252"
+    )
+
+
+def test_the_undefined_bytes_of_windows_1252_and_other_files_stay_latin_1(tmp_path):
+    high = bytes(range(0x80, 0x100))
+    (tmp_path / "seed.json").write_bytes(SEEDS["seed.json"].encode().replace(b"TEXT", high))
+    text = read_seed(tmp_path / "seed.json").topics[0].records[0].value.decode()
+    for byte, char in zip(high, text, strict=True):
+        assert char == bytes([byte]).decode("latin-1" if byte in b"\x81\x8d\x8f\x90\x9d" else "cp1252")
+    assert users_of(tmp_path / "users", b"sam:a\x80\x92b") == {"sam": "a\x80\x92b"}
+    assert parse_properties(b"name=a\x80\x92b") == {"name": "a\x80\x92b"}
 
 
 @pytest.mark.slow
