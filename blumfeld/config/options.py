@@ -75,18 +75,24 @@ def is_known(name: str) -> bool:
     It recognizes broker options, their per-listener overrides, authorizer settings, `config.providers.*` settings and
     the notes that `blumfeld reassign` keeps about its throttle.
     """
-    prefixes = ("config.providers.", "blumfeld.reassignment.")
-    return name in AUTHORIZER_PROPERTIES or name.startswith(prefixes) or find_option(name) is not None
+    return is_plugin_property(name) or name.startswith("blumfeld.reassignment.") or find_option(name) is not None
+
+
+def is_plugin_property(name: str) -> bool:
+    """Return whether a property configures the authorizer or a config provider, which read it once at the start."""
+    return name in AUTHORIZER_PROPERTIES or name.startswith("config.providers.")
 
 
 def redact_value(name: str, text: str) -> str:
     """Return a property's value for display, or a placeholder if the property is sensitive or unknown."""
+    if name in AUTHORIZER_PROPERTIES:
+        return text
     option = find_option(name)
     return HIDDEN if option is None or option.sensitive else text
 
 
 def find_option(name: str) -> Option | None:
-    """Return the option that a property sets, or None for an unknown property.
+    """Return the option that a property sets, or None. Use `is_known` to decide whether a property is unknown.
 
     A listener or SASL mechanism prefix in the property name is ignored.
     """

@@ -101,9 +101,21 @@ def warn_of_unknown_names(names: Iterable[str], known: Collection[str], owner: C
     The cluster itself accepts unknown broker configs, and deletions of unknown configs, without an error.
     """
     for name in names:
-        if name not in known and not name.startswith("listener.name.") and ".throttled." not in name:
+        if name not in known and not _may_be_unlisted(name, owner):
             hint = "".join(f" Did you mean {match}?" for match in get_close_matches(name, known, n=1))
             click.echo(f"Warning: {name} is not a known {owner.name.lower()} config.{hint}", err=True)
+
+
+def _may_be_unlisted(name: str, owner: ConfigResourceType) -> bool:
+    """Return whether a config is valid although DescribeConfigs omits it while it is not set."""
+    from blumfeld.config.describe import LISTED_ONLY_IF_SET
+    from blumfeld.config.options import LISTENER_PREFIX, TOPIC_OPTIONS, is_plugin_property
+
+    if name.startswith(LISTENER_PREFIX) or ".throttled." in name:
+        return True
+    if owner is ConfigResourceType.BROKER:
+        return name in LISTED_ONLY_IF_SET or is_plugin_property(name)
+    return owner is ConfigResourceType.TOPIC and name.startswith("internal.") and name in TOPIC_OPTIONS
 
 
 def print_changes(resource: str, changes: Mapping[str, str | None], values: Mapping[str, str | None]) -> None:

@@ -21,9 +21,8 @@ from collections.abc import Container, Iterable, Sequence
 from typing import Final, NamedTuple
 
 from blumfeld.config.kafka_config import parse_settings
-from blumfeld.config.options import find_option
+from blumfeld.config.options import is_known, redact_value
 from blumfeld.config.profiles import PROFILES
-from blumfeld.config.values import HIDDEN
 from blumfeld.node.plan import NodePlan, Plan, PlanError
 
 LOG_DIRECTORY_FILE: Final = "blumfeld-settings.json"
@@ -91,11 +90,10 @@ class Settings(NamedTuple):
             lines.append(f"config  {self.config_file}  (--no-config stops using this file)")
         shown = []
         for name, value in parse_settings(self.values).items():
-            option = find_option(name)
-            if option is None:
+            if not is_known(name):
                 shown.append(f"{name} (unknown property)")
             elif not _opens_control_port(f"{name}={value}"):
-                shown.append(f"{name}={HIDDEN if option.sensitive else ' '.join(value.split())}")
+                shown.append(f"{name}={redact_value(name, ' '.join(value.split()))}")
         if shown:
             lines.append(f"settings  {'  '.join(shown)}  (--unset NAME removes one)")
         if scope and (removed := [*self.unset, *(["--config"] if self.config_file == NO_FILE else [])]):
