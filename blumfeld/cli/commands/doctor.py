@@ -61,6 +61,8 @@ def command(servers: str | None, bootstrap: str, command_config: str | None, tim
     def report(finding: Finding) -> None:
         if finding.check == "port" and finding.cure:
             finding = finding._replace(cure=with_local_clusters(finding.cure, finding.address))
+        elif finding.check == "dead-broker":
+            finding = finding._replace(cure="\n".join([*_advise_local_restart(finding.address), finding.cure]))
         if finding.status != "unknown":  # in JSON, `ok` could only claim a pass or a problem
             findings.append(finding)
         if not as_json or finding.status == "unknown":
@@ -88,3 +90,15 @@ def command(servers: str | None, bootstrap: str, command_config: str | None, tim
         click.echo(f"{'note':8}this installation  kernel: {FORM}, request path: {REQUEST_PATH_FORM}")
     if any(finding.status == "problem" for finding in findings):
         raise click.exceptions.Exit(1)
+
+
+def _advise_local_restart(address: str) -> list[str]:
+    """Return the command that starts the broker at `address` again, if it is a node of a running local cluster."""
+    from blumfeld.client.cluster import parse_servers
+    from blumfeld.launch.running.clusters import known_clusters
+    from blumfeld.launch.running.guidance import advise_restart_at
+
+    try:
+        return advise_restart_at(known_clusters(), parse_servers(address)[0])
+    except ValueError:  # the broker has registered no usable address
+        return []

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable
 from typing import Any
 
 import click
 
 from blumfeld.cli.common.output import json_option
-from blumfeld.cli.servers.local_clusters import list_clusters
+from blumfeld.cli.servers.local_clusters import describe_missing, list_clusters
+from blumfeld.client.cluster import parse_servers
 from blumfeld.launch.running.clusters import DIED, RUNNING, STOPPED, LocalCluster, Node
-from blumfeld.launch.running.guidance import advise_restart, describe_state
+from blumfeld.launch.running.guidance import advise_cluster_restart, advise_restart, describe_state
+from blumfeld.launch.running.selection import clusters_at, clusters_in
 
 _UNKNOWN = "unknown"
 _NO_PORT = "no port yet"
@@ -19,25 +22,54 @@ _STATES = {RUNNING: "is running", DIED: "has died", STOPPED: "has no running nod
 
 
 @click.command("status")
+@click.option(
+    "-b",
+    "--bootstrap",
+    "--bootstrap-server",
+    metavar="HOST:PORT[,…]",
+    help="List only the cluster that has a node at one of these addresses. No variable sets this option.",
+)
+@click.option("--data", type=click.Path(file_okay=False), help="List only the cluster with this data directory.")
 @json_option
-def command(as_json: bool) -> None:
+def command(bootstrap: str | None, data: str | None, as_json: bool) -> None:
     """List the local clusters that this user started with `blumfeld up`, and the state of their nodes.
 
     A background cluster that has died is listed until `blumfeld down` reports it, or `blumfeld up` reuses its port or
-    data. The command contacts no broker; `blumfeld doctor` checks that a cluster works.
+    data. The command contacts no broker; `blumfeld doctor` checks that a cluster works. The exit code is 0 even if no
+    cluster matches.
 
     \b
     Examples:
       blumfeld status
-      blumfeld status --json
+      blumfeld status -b 127.0.0.1:9092 --json
     """
-    clusters = list_clusters()
+    clusters = _select(list_clusters(), bootstrap, data)
     if as_json:
         click.echo(json.dumps([_as_fields(cluster) for cluster in clusters], indent=2))
     elif clusters:
         click.echo("\n\n".join("\n".join(_as_lines(cluster)) for cluster in clusters))
+    elif bootstrap is None and data is None:
+        click.echo("No local cluster is running. Start one with `blumfeld up -d`, and add your --data if you have one.")
     else:
-        click.echo("No local cluster is running. Start one with `blumfeld up -d`.")
+        click.echo(f"{describe_missing(data, bootstrap or '')}. `blumfeld status` lists all local clusters.")
+
+
+def _select(clusters: list[LocalCluster], bootstrap: str | None, data: str | None) -> list[LocalCluster]:
+    """Return the clusters that match the options. Raises UsageError."""
+    if bootstrap is not None and data is not None:
+        raise click.UsageError("--data and --bootstrap both select a cluster. Remove one of them.")
+    if data == "":  # an unset variable must not select the working directory
+        raise click.UsageError("--data is empty. Give a cluster's directory, or omit the option.")
+    if data is not None:
+        return clusters_in(clusters, data)
+    if bootstrap is None:
+        return clusters
+    try:
+        servers = parse_servers(re.sub(r"(?i)\b(?:SASL_)?(?:SSL|PLAINTEXT)://", "", bootstrap))
+    except ValueError as error:
+        raise click.UsageError(str(error)) from error
+    matching = [cluster for address in servers for cluster in clusters_at(clusters, address)]
+    return [cluster for cluster in clusters if cluster in matching]
 
 
 def _as_fields(cluster: LocalCluster) -> dict[str, Any]:
@@ -76,6 +108,8 @@ def _as_lines(cluster: LocalCluster) -> list[str]:
         rows.append((f"node {node.entry.id}", f"{node.address or _NO_PORT}  {describe_state(node)}{pid}"))
         if cluster.state == RUNNING and node.state != RUNNING:
             rows.append(("", advise_restart(cluster, node)))
+    if cluster.state == DIED:
+        rows += [("", advice) for advice in advise_cluster_restart(cluster)]
     title = f"Cluster at {cluster.bootstrap_servers or _NO_PORT} {_STATES[fields['state']]}"
     return [title, *(f"  {name:8}  {value}" for name, value in rows if value)]
 

@@ -244,8 +244,9 @@ def command(
     if sasl is not None and not users and not (seed and seed.users):
         raise click.UsageError("--sasl requires at least one --user.")
     if plan_file is None and node is not None and (data is None or not is_cluster_directory(data)):
-        in_memory = " For a node of a running in-memory cluster, add -d." if data is None else ""
-        raise click.UsageError(f"--node requires --data with the directory of an existing cluster.{in_memory}")
+        from blumfeld.cli.servers.local_clusters import refuse_node_without_cluster
+
+        refuse_node_without_cluster(node, data)
     settings = broker_options.with_options(settings, metrics_port, control_port, as_version)
     has_total = bool(brokers or node_ids or ports)
     if grow and (not has_total or data is None or node is not None or not is_cluster_directory(data)):
@@ -307,7 +308,7 @@ def command(
                 from blumfeld.cli.servers import background
 
                 replaced = background.take_over(record)
-                record = record._replace(start_command=background.describe_command(request, resolved))
+                record = background.with_start(record, request, resolved, registry_at)
                 recorder = click.get_current_context().with_resource(Recorder(record))
             if security is not None:
                 _register_ports(security, resolved)
@@ -542,11 +543,11 @@ def _run_cluster(
     """Run one process per node until a shutdown is requested, and return the exit code."""
     import asyncio
     import logging
-    import shlex
     import shutil
     from dataclasses import replace
 
     from blumfeld.cli.common.progress import ProgressBar
+    from blumfeld.cli.servers.background import command_for_children
     from blumfeld.launch.log_handler import ServerLogHandler
     from blumfeld.launch.node_process import interpreter
     from blumfeld.launch.processes.broker import StartFailed
@@ -567,11 +568,7 @@ def _run_cluster(
         plan_file = os.path.join(data or temp_dir, PLAN_FILE)
         if data is None:
             plan.save(plan_file)
-        restart_command = None
-        if data is not None:
-            restart_command = f"blumfeld up --data {shlex.quote(data)}"
-        elif recorder is not None:
-            restart_command = f"blumfeld up -d --port {plan.nodes[0].port}"
+        restart_command = command_for_children(recorder.record if recorder else None, data, plan.nodes[0].port)
         supervisor = Supervisor(
             plan,
             plan_file,

@@ -67,7 +67,7 @@ class ReplicationChecks:
             yield Problem(
                 "dead-broker",
                 f"broker {broker} is down and holds {len(self._partitions_by_broker[broker])} replica(s)",
-                f"start it (if the cluster runs from a --data directory, use `blumfeld up --data DIR --node {broker}`);"
+                f"start it with its earlier settings (in a cluster's directory, with --data DIR --node {broker});"
                 f" if the broker is permanently lost, run: {self._decommission(broker)}",
                 None if registration is None else registration.address,
             )

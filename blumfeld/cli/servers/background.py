@@ -12,12 +12,14 @@ from typing import TYPE_CHECKING
 
 import click
 
+from blumfeld.cli.servers.repeatable_start import describe_repetition
 from blumfeld.cli.servers.startup_errors import report_startup_errors
 from blumfeld.config.kafka_config import PLAN, Layer
 from blumfeld.env.printable import quote
 from blumfeld.launch.processes.registry_environment import URL_PROPERTY
 from blumfeld.launch.processes.routine_events import is_routine
 from blumfeld.launch.running.records import IS_SUPPORTED
+from blumfeld.launch.running.start_command import format_assignments, format_command
 
 if TYPE_CHECKING:
     from blumfeld.launch.running.recorder import Recorder
@@ -26,9 +28,6 @@ if TYPE_CHECKING:
     from blumfeld.launch.settings.planning import StartOptions
     from blumfeld.launch.settings.resolution import Resolved
     from blumfeld.node.ready_file import Ready
-
-_IDENTITY = ("node.id", "broker.id", "log.dirs", "log.dir", "metadata.log.dir")
-"""The properties that decide which node starts, and where it finds its saved settings."""
 
 
 def run_detached(arguments: Sequence[str], ready_file: str | None) -> int:
@@ -41,24 +40,25 @@ def run_detached(arguments: Sequence[str], ready_file: str | None) -> int:
         return start_detached(arguments, ready_file, click.echo)
 
 
-def describe_command(request: StartOptions, resolved: Resolved) -> str | None:
-    """Return the command that starts a node again from its properties file, or None if that file is not enough.
+def with_start(record: Record, request: StartOptions, resolved: Resolved, registry_at: str | None) -> Record:
+    """Return `record` with what repeats this start. `registry_at` is the value of `--registry`, or a seed's default."""
+    given = {**click.get_current_context().params, "registry_at": registry_at}
+    start = describe_repetition(request, resolved, given, os.environ)
+    is_complete = not start.unrecorded and not start.unrecorded_for_services
+    command = format_command(start) if is_complete and record.data is None else None
+    return record._replace(start=start, start_command=command)
 
-    A data directory saves the `--set` settings. They are not recorded, because they can contain passwords.
-    """
-    config = resolved.config
-    if request.config_file is None or not os.path.isfile(request.config_file) or request.port is not None:
-        return None
-    if not config.keeps_data:
-        return None  # the node would need its cluster ID
-    if request.node_ids or any(config.origin(name) == "--set" for name in _IDENTITY):
-        return None  # the file alone describes another node
-    if any(config.origin(name) == "environment" for name in config):
-        return None  # variables are not saved
-    data = "" if request.data is None else f" --data {quote(request.data)}"
-    with suppress(OSError):  # the working directory was removed
-        return f"(cd {quote(os.getcwd())} && blumfeld up -d --config {quote(request.config_file)}{data})"
-    return None
+
+def command_for_children(record: Record | None, data: str | None, port: int) -> str | None:
+    """Return the command that, followed by `--node ID`, starts a supervisor's child again, if there is one."""
+    if data is None:
+        return None if record is None else f"blumfeld up -d --port {port}"
+    command = f"blumfeld up --data {quote(os.path.realpath(data))}"
+    if record is None or record.start is None:
+        return command
+    if record.start.unrecorded or record.start.directory:
+        return None  # `status` gives the longer advice
+    return " ".join([*format_assignments(record.start), command])
 
 
 def take_over(own: Record) -> list[Record]:

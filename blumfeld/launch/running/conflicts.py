@@ -43,11 +43,18 @@ def check_ports_free(own: Record, node_id: int | None) -> None:
             continue  # the node explains other errors
         message = explain_bind_error(host, port, error)
         if (port_owner(port) or "blumfeld").startswith("blumfeld"):  # only Linux shows the owner
-            if IS_SUPPORTED:
+            if IS_SUPPORTED and node_id is not None:
+                message += f". {advise_finding_owner((host, port))}"
+            elif IS_SUPPORTED:
                 message += f". If `blumfeld up` started it, `blumfeld down -b {format_address((host, port))}` stops it"
             if any(map(is_log_directory, own.directories)):
                 message += ". To give a copied data directory its own ports, run `blumfeld recover copy`"
         raise StartError(message)
+
+
+def advise_finding_owner(address: Address) -> str:
+    """Return the advice for a node whose port is taken. It stops nothing, because the owner may be another project."""
+    return f"If `blumfeld up` started that process, `blumfeld status -b {quote(format_address(address))}` shows it"
 
 
 def format_address(address: Address) -> str:

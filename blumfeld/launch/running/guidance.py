@@ -6,11 +6,12 @@ import os
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from blumfeld.env.printable import quote
+from blumfeld.env.printable import printable, quote
 from blumfeld.launch.running.clusters import DIED, RUNNING, STOPPED, UNKNOWN, LocalCluster, Node
 from blumfeld.launch.running.conflicts import format_address
-from blumfeld.launch.running.records import Address
+from blumfeld.launch.running.records import Address, Record
 from blumfeld.launch.running.selection import clusters_at
+from blumfeld.launch.running.start_command import advise_start, for_other_node, format_assignments
 from blumfeld.node.cluster_security import JAVA
 from blumfeld.node.plan import is_cluster_directory
 
@@ -39,25 +40,45 @@ def explain_unreachable(
         dead = [
             f"The local cluster at {cluster.bootstrap_servers} has died. {' '.join(restart)}"
             for cluster in clusters
-            if cluster.state == DIED and (restart := _advise_cluster_restart(cluster))
+            if cluster.state == DIED and (restart := advise_cluster_restart(cluster))
         ]
         return Guidance([*name_running(clusters, command_config), *dead])
     cluster, node = next((pair for pair in found if pair[0].state == RUNNING), found[0])
     if cluster.state == RUNNING:
         return Guidance(_explain_nodes(cluster, node, command_config), has_fix=True)
     lines = [describe_death(cluster), f"Read it with `blumfeld logs -b {quote(node.address or '')}`."]
-    restart = _advise_cluster_restart(cluster)
+    restart = advise_cluster_restart(cluster)
     return Guidance([*lines, *restart, *name_running(clusters, command_config)], has_fix=bool(restart))
 
 
-def _advise_cluster_restart(cluster: LocalCluster) -> list[str]:
+def advise_cluster_restart(cluster: LocalCluster) -> list[str]:
     """Return the sentences that say how to start a dead cluster again, or none if it has left no data."""
     if not any(map(os.path.isdir, cluster.data_directories)):
         return []
-    shared = [record.data for record in cluster.records if record.data and is_cluster_directory(record.data)]
-    lines = [f"Start the cluster again with `blumfeld up -d --data {quote(data)}`." for data in shared[:1]]
+    shared = [record for record in cluster.records if record.data and is_cluster_directory(record.data)]
+    complete = [record for record in shared if len(record.own_nodes) == len(record.nodes)]
+    lines = []
+    if complete:
+        lines = _advise_complete_start(cluster, complete[-1])
+    elif shared and all(record.start is None for record in shared):
+        lines = _advise_complete_start(cluster, shared[-1])
+    elif shared:  # each node has had its own command
+        lines = [advise_restart(cluster, node) for node in cluster.nodes if node.record in shared]
     separate = [node for node in cluster.nodes if node.record.data is None and not node.record.is_supervisor]
     return [*lines, *(advise_restart(cluster, node) for node in separate)]
+
+
+def _advise_complete_start(cluster: LocalCluster, record: Record) -> list[str]:
+    """Advise the start of `record`, and name the variables that later starts of single nodes have added to it."""
+    lines = [advise_start("the cluster", record.start, f"blumfeld up -d --data {quote(record.data or '')}")]
+    known = [*format_assignments(record.start), *record.start.unrecorded] if record.start else []
+    for node in cluster.nodes:
+        later = node.record.start
+        own = [*format_assignments(later), *later.unrecorded] if later else []
+        if added := [word for word in own if word not in known]:
+            lacking = printable(" ".join(added))
+            lines.append(f"That command lacks what node {node.entry.id} was last started with: {lacking}")
+    return lines
 
 
 def _explain_nodes(cluster: LocalCluster, asked: Node, command_config: str | None) -> list[str]:
@@ -101,37 +122,48 @@ def connection_options(cluster: LocalCluster, command_config: str | None, server
     return f"-b {quote(servers or cluster.bootstrap_servers)}" + (f" --command-config {quote(file)}" if file else "")
 
 
-def advise_restarts(clusters: Iterable[LocalCluster], node_id: int | None = None) -> list[str]:
-    """Return a sentence for each node of the running `clusters` that is down. With `node_id`, only that node counts."""
+def advise_restarts(clusters: Iterable[LocalCluster]) -> list[str]:
+    """Return a sentence for each node of the running `clusters` that is down."""
     nodes = ((cluster, node) for cluster in clusters if cluster.state == RUNNING for node in cluster.nodes)
-    return [advise_restart(c, node) for c, node in nodes if node.state != RUNNING and node_id in (None, node.entry.id)]
+    return [advise_restart(c, node) for c, node in nodes if node.state != RUNNING]
+
+
+def advise_restart_at(clusters: Sequence[LocalCluster], address: Address) -> list[str]:
+    """Return the advice for the node at `address`, if it is down and its cluster is running."""
+    running = (cluster for cluster in clusters_at(clusters, address) if cluster.state == RUNNING)
+    return [advise_restart(c, node) for c in running for node in c.nodes_at(address) if node.state != RUNNING]
 
 
 def advise_restart(cluster: LocalCluster, node: Node) -> str:
-    """Return the sentence that says how to start a node again. An in-memory cluster must be running."""
+    """Return the sentences that say how to start a node again. An in-memory cluster must be running."""
     record, node_id = node.record, node.entry.id
+    subject = f"node {node_id}"
     if record.data is not None:
-        selection = f" --node {node_id}" if len(record.nodes) > 1 else ""
-        command = f"blumfeld up -d --data {quote(record.data)}{selection}"
-    elif record.is_supervisor and record.version is None:
+        options = ["--data", record.data, *(["--node", str(node_id)] if len(record.nodes) > 1 else [])]
+        start = record.start
+        if start is not None and node.entry.process != record.process:
+            position = record.nodes.index(node.entry) if record.is_supervisor else None
+            start = for_other_node(start, options, position)
+        return advise_start(subject, start, f"blumfeld up -d {' '.join(map(quote, options))}")
+    if not record.is_supervisor:
+        return advise_start(subject, record.start, record.start_command)
+    if record.version is None:
         return (
-            f"Node {node_id} cannot be started again, because Blumfeld 0.9.0 started its in-memory cluster. Stop the "
-            f"cluster with `blumfeld down -b {quote(cluster.bootstrap_servers)}`, which discards its data, and start "
-            "a new one."
+            f"{describe_unstartable(node_id)} Stop the cluster with `blumfeld down -b "
+            f"{quote(cluster.bootstrap_servers)}`, which discards its data, and start a new one."
         )
-    elif record.is_supervisor:
-        command = f"blumfeld up -d --node {node_id} --port {node.entry.addresses[0][1]}"
-    elif record.start_command is not None:
-        command = record.start_command
-    else:
-        return f"Start node {node_id} again with the command that first started it."
-    return f"Start node {node_id} again with `{command}`."
+    return f"Start {subject} again with `blumfeld up -d --node {node_id} --port {node.entry.addresses[0][1]}`."
+
+
+def describe_unstartable(node_id: int) -> str:
+    """Return the sentence about a node whose supervisor accepts no request to start it."""
+    return f"Node {node_id} cannot be started again, because Blumfeld 0.9.0 started its in-memory cluster."
 
 
 def warn_of_taken_port(cluster: LocalCluster, node: Node, own: Address) -> str | None:
     """Return the warning for a new cluster at `own` that takes a port of `node`, or None if that cannot return."""
     if cluster.state == DIED:
-        kind, restart = "dead cluster", " ".join(_advise_cluster_restart(cluster))
+        kind, restart = "dead cluster", " ".join(advise_cluster_restart(cluster))
     else:
         kind, restart = "running cluster" if cluster.has_running_node else "cluster", advise_restart(cluster, node)
     if not restart:

@@ -1,4 +1,4 @@
-"""Select the local cluster that an address or a data directory names, for `blumfeld down` and `blumfeld logs`."""
+"""Select the local cluster that an address or a data directory names, for `down`, `logs` and `status`."""
 
 from __future__ import annotations
 
@@ -35,6 +35,12 @@ def clusters_at(clusters: Sequence[LocalCluster], address: Address) -> list[Loca
     return [cluster for cluster in matching if _serves(cluster, address)] or _prefer_running(matching)
 
 
+def clusters_in(clusters: Sequence[LocalCluster], directory: str) -> list[LocalCluster]:
+    """Return the clusters that keep their data in `directory`."""
+    path = os.path.realpath(directory)
+    return [cluster for cluster in clusters if _keeps_data_in(cluster, path)]
+
+
 def find_by_address(clusters: Sequence[LocalCluster], servers: Sequence[Address]) -> LocalCluster | None:
     """Return the cluster that has a node at one of `servers`. Raises SelectionError."""
     selected = []
@@ -54,8 +60,7 @@ def find_by_address(clusters: Sequence[LocalCluster], servers: Sequence[Address]
 
 def find_by_data(clusters: Sequence[LocalCluster], directory: str) -> LocalCluster | None:
     """Return the cluster that keeps its data in `directory`. Raises SelectionError and OSError."""
-    path = os.path.realpath(directory)
-    selected = [cluster for cluster in clusters if _keeps_data_in(cluster, path)]
+    path, selected = os.path.realpath(directory), clusters_in(clusters, directory)
     if not any(cluster.state == RUNNING for cluster in selected):
         check_unlocked([path, *Path(path).glob("*/")])
     return _only(selected)

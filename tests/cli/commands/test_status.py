@@ -50,3 +50,35 @@ def test_the_log_of_a_foreground_process_is_in_its_terminal(tmp_path, monkeypatc
         is_in_foreground,
         True,
     )
+
+
+@pytest.mark.parametrize(
+    ("options", "listed"),
+    [
+        ((), {"shop", "other", "dead"}),
+        (("-b", "127.0.0.1:7001"), {"shop"}),
+        (("-b", "SSL://localhost:7002"), {"shop"}),
+        (("--bootstrap", "127.0.0.1:7002,127.0.0.1:7003,127.0.0.1:7001"), {"shop", "other"}),
+        (("-b", "127.0.0.1:7004"), {"dead"}),
+        (("-b", "127.0.0.1:1"), set()),
+        (("--data", "link"), {"shop"}),
+        (("--data", "missing"), set()),
+        (("-b", ""), None),
+        (("-b", "7001"), None),
+        (("--data", ""), None),
+        (("--data", "link", "-b", "127.0.0.1:7001"), None),
+    ],
+)
+def test_only_a_typed_option_filters_the_list(tmp_path, monkeypatch, options, listed):
+    machine = Machine(tmp_path, monkeypatch)
+    monkeypatch.chdir(tmp_path)
+    os.symlink(tmp_path, "link")
+    machine.kill(machine.save(machine.supervisor(f"shop {tmp_path}", PORTS)).nodes[1].process)
+    machine.save(machine.node("other 8", ports={1: 7003}))
+    machine.kill(machine.save(machine.node("dead 9", ports={1: 7004})).process)
+    variables = dict.fromkeys(("KAFKA_BOOTSTRAP_SERVERS", "BLUMFELD_BOOTSTRAP", "BLUMFELD_COMMAND_CONFIG"), "a:1")
+    as_text, as_json = (CliRunner().invoke(status.command, [*options, *end], env=variables) for end in ([], ["--json"]))
+    assert as_text.exit_code == as_json.exit_code == (2 if listed is None else 0)
+    if listed is not None:
+        assert sorted(cluster["cluster_id"] for cluster in json.loads(as_json.stdout)) == sorted(listed)
+        assert as_text.output.startswith("No cluster is running") == (not listed)

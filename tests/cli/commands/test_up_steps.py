@@ -86,8 +86,8 @@ def test_options_that_contradict_each_other_start_nothing(up, line, message):
         (TWO, "blumfeld up -d --port 7001"),
         (f"{TWO} --stop-with-stdin", None),
         (f"{TWO} --restart", None),
-        (f"{TWO} --data 'my data'", "blumfeld up --data 'my data'"),
-        (f"{TWO} --data data --stop-with-stdin", "blumfeld up --data data"),
+        (f"{TWO} --data 'my data'", "blumfeld up --data '{home}/my data'"),
+        (f"{TWO} --data data --stop-with-stdin", "blumfeld up --data {home}/data"),
     ],
 )
 def test_a_supervisor_gets_the_plan_and_a_restart_command_that_works(up, line, restart_command):
@@ -99,7 +99,8 @@ def test_a_supervisor_gets_the_plan_and_a_restart_command_that_works(up, line, r
     up.while_running, has_owner = check_files, "--stop-with-stdin" in line
     result = succeed(up, line)
     (*_, temp_dir), options = up.calls.Supervisor.call_args
-    assert (options["restart_command"], options["restart"]) == (restart_command, "--restart" in line)
+    expected = restart_command and restart_command.format(home=os.getcwd())
+    assert (options["restart_command"], options["restart"]) == (expected, "--restart" in line)
     assert (options["recorder"] is None, up.supervisor.stop_with_stdin.called) == (has_owner, has_owner)
     assert has_owner or (up.record.is_supervisor and up.record.temp_directories == (temp_dir,))
     assert ("2 brokers ready" in result.stdout, "in memory" in result.stdout) == (True, "--data" not in line)
@@ -269,16 +270,16 @@ def test_a_serving_node_records_its_port_and_is_quiet_while_its_cluster_stops(up
 @pytest.mark.parametrize(
     ("properties", "options", "arguments"),
     [
-        ("log.dirs=logs", "", "--config node.properties"),
-        ("", "--data data", "--config node.properties --data data"),
+        ("log.dirs=logs", "", "--config {home}/node.properties"),
         ("", "", None),
-        ("log.dirs=logs", ONE, None),
+        ("log.dirs=logs", ONE, "--config {home}/node.properties --port 7001"),
     ],
 )
 def test_a_start_command_is_recorded_only_if_the_node_returns_with_its_data(up, properties, options, arguments):
     Path("node.properties").write_text(f"node.id=1\nlisteners=PLAINTEXT://127.0.0.1:7001\n{properties}\n")
     succeed(up, f"--config node.properties {options}")
-    assert (up.record.start_command or "").partition(" && ")[2] == (f"blumfeld up -d {arguments})" if arguments else "")
+    expected = arguments and f"(cd {{home}} && blumfeld up -d {arguments})".format(home=os.getcwd())
+    assert up.record.start_command == expected
 
 
 @pytest.mark.parametrize("obstacle", ["running", "repair", "port"])

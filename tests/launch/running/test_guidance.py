@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from blumfeld.cli.commands import logs, token, up
 from blumfeld.cli.common.session import with_local_clusters
 from blumfeld.cli.main import cli
-from blumfeld.cli.servers.background import describe_command, keep_recorded, take_over
+from blumfeld.cli.servers.background import keep_recorded, take_over
 from blumfeld.launch.running import records, selection
 from blumfeld.launch.running.clusters import read_clusters
 from blumfeld.launch.running.conflicts import check_not_running
@@ -93,26 +93,6 @@ def test_a_dead_node_with_its_own_directories_is_not_replaced_by_an_empty_one(ma
     machine.kill(machine.save(machine.node("id 7", directories=[str(tmp_path)], start_command=command)).process)
     text = with_local_clusters("GENERAL", "127.0.0.1:9092")
     assert (advice in text, "GENERAL" in text) == (True, False), text
-
-
-@pytest.mark.parametrize(
-    ("settings", "environment", "is_known"),
-    [
-        ((), {"KAFKA_BOOTSTRAP_SERVERS": "127.0.0.1:9092"}, True),
-        (("num.partitions=2",), {}, True),
-        (("node.id=2",), {}, False),
-        (("log.dirs=other",), {}, False),
-        ((), {"KAFKA_LISTENERS": "PLAINTEXT://127.0.0.1:9192"}, False),
-    ],
-)
-def test_a_start_command_is_recorded_only_if_it_starts_the_same_node(
-    tmp_path, monkeypatch, settings, environment, is_known
-):
-    monkeypatch.chdir(tmp_path)
-    (tmp_path / "a node.properties").write_text("node.id=1\nlog.dirs=data\n")
-    request = StartOptions(config_file="a node.properties", settings=settings)
-    command = describe_command(request, resolve(request, environment, dry=True))
-    assert (command or "").endswith("--config 'a node.properties')") == is_known
 
 
 def test_a_token_is_for_the_cluster_that_has_taken_the_port_of_a_stopped_node(machine, tmp_path, monkeypatch):

@@ -9,9 +9,10 @@ from blumfeld.cli.commands import up
 from blumfeld.launch.running.clusters import read_clusters
 from blumfeld.launch.running.node_start import check_can_start, start_node
 from blumfeld.launch.running.recorder import Recorder
-from blumfeld.launch.running.records import START_REQUEST
+from blumfeld.launch.running.records import START_REQUEST, Start
 from blumfeld.launch.running.stopping import STOP_TIMEOUT_S
 from blumfeld.node.errors import StartError
+from blumfeld.node.plan import PLAN_FILE
 from tests.launch.running.fake_ports import Ports
 from tests.launch.running.fake_signals import STEP_S, Signals
 
@@ -83,10 +84,10 @@ def test_a_start_that_fails_says_why_as_soon_as_that_is_known(machine, signals, 
     ("node_id", "version", "owners", "message"),
     [
         (2, "1.0", {9092: "blumfeld"}, None),
-        (3, "1.0", {}, "Node 3 does not exist: this cluster has the nodes 1, 2"),
+        (3, "1.0", {}, "Node 3 does not exist: the in-memory cluster at 127.0.0.1:9092 has the nodes 1, 2"),
         (1, "1.0", {}, "already running. Stop it with `blumfeld down -b 127.0.0.1:9092 --node 1`"),
         (2, None, {}, "Blumfeld 0.9.0 started"),
-        (2, "1.0", {9093: "java"}, "because java has its port 9093.* `blumfeld down -b 127.0.0.1:9093`"),
+        (2, "1.0", {9093: "java"}, "because java has its port 9093.* `blumfeld status -b 127.0.0.1:9093`"),
         (2, "1.0", {9093: None}, "because another process has its port 9093"),
     ],
 )
@@ -127,3 +128,47 @@ def test_what_a_node_lacks_is_written_only_if_it_changes_and_ends_with_its_proce
         recorder.note_ready(2, lacking)
     recorder.add_child(2, machine.spawn().pid, None)
     assert written == ["is copying", "", "is copying", ""]
+
+
+OTHER_PROJECTS = {
+    "none": [],
+    "node 2 runs": [{}],
+    "no node 2": [{"ports": {1: 7001, 3: 7003}}],
+    "its port is taken": [{"is_down": True, "is_taken": True}],
+    "0.9.0 started it": [{"is_down": True, "version": None}],
+    "several": [{}, {"ports": {1: 7101, 2: 7102}, "is_down": True, "version": None}],
+}
+
+
+@pytest.mark.parametrize("options", [[], ["--registry"], ["--port", "1"], ["--data", "missing"]])
+@pytest.mark.parametrize("others", OTHER_PROJECTS)
+@pytest.mark.parametrize("has_died", [False, True])
+def test_an_error_names_the_cluster_that_lacks_the_node_and_stops_no_other(
+    machine, monkeypatch, tmp_path, has_died, others, options
+):
+    owners = Ports(monkeypatch).owners
+    for index, other in enumerate(OTHER_PROJECTS[others]):
+        ports = other.get("ports", {1: 7001, 2: 7002})
+        record = machine.save(machine.supervisor(f"other {index}", ports, version=other.get("version", "1.0")))
+        if other.get("is_down"):
+            machine.kill(record.nodes[1].process)
+        if other.get("is_taken"):
+            owners[7002] = "blumfeld"
+    (tmp_path / PLAN_FILE).touch()
+    start = Start(["--data", str(tmp_path)], {})
+    shop = machine.save(machine.supervisor(f"id {tmp_path}", {1: 9092, 2: 9093}, start=start))
+    machine.kill(shop.nodes[1].process, *([shop.process, shop.nodes[0].process] if has_died else []))
+    if "--data" in options:
+        monkeypatch.setattr("blumfeld.launch.node_process.interpreter.prepare", lambda: None)
+    result = CliRunner().invoke(up.command, [*([] if "--data" in options else ["-d"]), "--node", "2", *options])
+    command = f"`blumfeld up -d --data {tmp_path}{'' if has_died else ' --node 2'}`"
+    assert (result.exit_code in (1, 2), command in result.output) == (True, True), result.output
+    assert "blumfeld down" not in result.output
+    assert "Stop " not in result.output
+
+
+def test_of_several_clusters_only_those_that_lack_the_node_get_a_command(machine):
+    machine.save(machine.supervisor("other 1", {1: 7001, 2: 7002}))
+    with_stopped_nodes(machine, 3, [2])
+    result = CliRunner().invoke(up.command, ["-d", "--node", "2"])
+    assert (result.exit_code, result.output.split("`")[1::2]) == (2, ["blumfeld up -d --node 2 --port 9093"])

@@ -1,0 +1,238 @@
+"""The advised command repeats a start from any directory, and neither it nor the record has a secret."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from blumfeld.cli.commands import doctor, status
+from blumfeld.cli.common.session import with_local_clusters
+from blumfeld.cli.doctor.diagnosis import Diagnosis, Finding
+from blumfeld.launch.running.clusters import LocalCluster
+from blumfeld.launch.running.guidance import advise_cluster_restart, advise_restart
+from blumfeld.launch.running.records import Start, encode, read_record, record_path
+from blumfeld.launch.settings import resolution
+from blumfeld.node.plan import PLAN_FILE
+from tests.cli.commands.fake_start import EXIT_CODE, FakeStart
+
+pytestmark = pytest.mark.skipif(os.name != "posix", reason="Windows has no records")
+
+RETENTION = {"KAFKA_LOG_RETENTION_MS": "-1"}
+LISTENERS = {"KAFKA_LISTENERS": "PLAINTEXT://127.0.0.1:7101"}
+NODE = "node.id=1\nlisteners=PLAINTEXT://127.0.0.1:7101\nlog.dirs=logs\n"
+
+
+@pytest.fixture
+def up(tmp_path, monkeypatch):
+    (home := tmp_path / 'Ann\'s "shop" $HOME').mkdir()
+    (home / "node.properties").write_text(NODE)
+    return FakeStart(home, monkeypatch)
+
+
+def start(up, line, variables=None):
+    """Run `up`, and return the configuration of its first node."""
+    resolved, resolve = [], resolution.resolve
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "environ", {**os.environ, **(variables or {})})
+        patch.setattr(resolution, "resolve", lambda *a, **k: resolved.append(resolve(*a, **k)) or resolved[-1])
+        result = up(line)
+    assert result.exit_code == EXIT_CODE, result.output
+    for directory in resolved[0].config.log_dirs:
+        os.makedirs(directory, exist_ok=True)
+    if resolved[0].saved is not None:
+        resolved[0].saved.save()
+    return dict(resolved[0].config)
+
+
+def advice_for(up, node_id=None):
+    cluster = LocalCluster.of([up.record])
+    if node_id is None:
+        return " ".join(advise_cluster_restart(cluster))
+    return advise_restart(cluster, cluster.nodes[node_id - 1])
+
+
+def follow(up, advice):
+    """Run the command in `advice` as a shell in another directory would, but in the foreground."""
+    command = advice.split("`")[1]
+    os.chdir(up.machine.home.parent)
+    words = shlex.split(command[1:-1] if command.startswith("(") else command)
+    if words[0] == "cd":
+        os.chdir(words[1])
+        words = words[3:]
+    program = words.index("blumfeld")
+    assert words[program + 1 : program + 3] == ["up", "-d"]
+    return start(up, shlex.join(words[program + 3 :]), dict(word.split("=", 1) for word in words[:program]))
+
+
+@pytest.mark.parametrize("services", ["", "--registry --console 7300 --control-port 7400 --ready-file ready.json"])
+@pytest.mark.parametrize(
+    ("line", "variables"),
+    [
+        ("--data data --port 7001", {}),
+        ("--data data --port 7001 --set num.partitions=5 --profile durable", {"KAFKA_BROKER_RACK": "it's $(a) b"}),
+        ("--data data --port 7001", LISTENERS),
+        ("--data data --port 0", LISTENERS),
+        ("--data data --config node.properties --port 7001", {}),
+        ("--data data --port 7001", {"KAFKA_ADVERTISED_HOST_NAME": "localhost", "KAFKA_ADVERTISED_PORT": "7500"}),
+        ("--data data --port 7001", {"KAFKA_CREATE_TOPICS": "a:1:1;b:1:1", "KAFKA_CREATE_TOPICS_SEPARATOR": ";"}),
+        ("--data data --brokers 2 --port 7001 --restart", {"KAFKA_CFG_NUM_PARTITIONS": "4"}),
+        ("--data data --brokers 2 --port 7001", LISTENERS),
+        ("--data data --ports 7001,7005", LISTENERS),
+        ("--brokers 2 --port 7001", {"KAFKA_LOG_DIRS": "data"}),
+        ("--config node.properties", {}),
+        ("--config node.properties --port 7001 --set node.id=2", {}),
+        ("--config node.properties --brokers 1", {}),
+        ("--port 7001 --node-ids 4", {"KAFKA_LOG_DIRS": "one,two"}),
+    ],
+)
+def test_the_advised_command_starts_the_same_nodes_and_services(up, line, variables, services):
+    first, before = start(up, f"{line} {services}", RETENTION | variables), up.record
+    assert follow(up, advice_for(up)) == first
+    kept = ("directories", "registry_url", "console_url")
+    assert [getattr(up.record, name) for name in kept] == [getattr(before, name) for name in kept]
+    assert [node.addresses[0] for node in up.record.nodes] == [node.addresses[0] for node in before.nodes]
+    assert (up.record.start.ready_file, up.record.start.options) == (before.start.ready_file, before.start.options)
+
+
+def test_the_command_has_absolute_paths_and_only_what_the_directory_does_not_keep(up):
+    start(up, "--data data --port 7001")
+    options = "--data data --brokers 2 --grow --unset a --no-config --restart --registry 0"
+    start(up, options, RETENTION | {"KAFKA_BOOTSTRAP_SERVERS": "a:1"})
+    data = shlex.quote(os.path.realpath("data"))
+    command = f"KAFKA_LOG_RETENTION_MS=-1 blumfeld up -d --data {data} --restart --registry 0"
+    assert advice_for(up) == f"Start the cluster again with `{command}`."
+
+
+def test_the_registry_that_a_seed_has_implied_returns_without_the_seed(up):
+    Path("seed.json").write_text(json.dumps({"schemas": {"a-value": {"schema": {"type": "string"}}}}))
+    start(up, "--data data --port 7001 --seed seed.json")
+    assert advice_for(up).endswith("/data' --registry`.")
+
+
+def test_a_ready_file_whose_directory_was_removed_is_omitted(up):
+    os.mkdir("temp")
+    start(up, "--data data --port 7001 --ready-file temp/ready.json")
+    assert "--ready-file" in advice_for(up)
+    os.rmdir("temp")
+    assert "--ready-file" not in advice_for(up)
+
+
+def test_a_child_gets_the_variables_of_its_cluster_but_not_its_services(up):
+    variables = RETENTION | {"BLUMFELD_CONSOLE_PASSWORD": "x"}
+    start(up, "--data data --brokers 2 --port 7001 --console --control-port 7400 --ready-file ready.json", variables)
+    assert up.calls.Supervisor.call_args.kwargs["restart_command"].startswith("KAFKA_LOG_RETENTION_MS=-1 blumfeld up")
+    advice = advice_for(up, 2)
+    assert advice.endswith("--node 2 --control-port 7401`.")
+    config = follow(up, advice)
+    assert (config["node.id"], config["log.retention.ms"], up.record.console_url) == (2, -1, None)
+    assert advice_for(up, 2) == advice
+    assert advice_for(up, 1).endswith("--node 1 --control-port 0`.")
+
+
+@pytest.mark.parametrize(
+    ("options", "variables"),
+    [
+        ("--user ann:s3cret --sasl plain", {}),
+        ("--set ssl.key.password=s3cret --set broker.rack=s3cret", {}),
+        ("--set broker.rack=a", {"KAFKA_BROKER_RACK": "s3cret"}),
+        ("", {"KAFKA_SSL_KEY_PASSWORD": "s3cret"}),
+        ("", {"KAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_KEYSTORE_PASSWORD": "s3cret"}),
+        ("", {"KAFKA_SSL_KEY_PASWORD": "s3cret"}),
+        ("", {"KAFKA_CONFIG_PROVIDERS_VAULT_PARAM_TOKEN": "s3cret"}),
+        ("", {"KAFKA_OPTS": "-Dtoken=s3cret"}),
+        ("", {"KAFKA_BLUMFELD_REGISTRY_URL": "http://ann:s3cret@registry.invalid"}),
+        ("", {"KAFKA_SASL_OAUTHBEARER_JWKS_ENDPOINT_URL": "https://issuer.invalid/keys?key=s3cret"}),
+        ("", {"KAFKA_broker.rack": "s3cret"}),
+        ("--registry", {"BLUMFELD_REGISTRY_PASSWORD": "s3cret", "SCHEMA_REGISTRY_SSL_KEY_PASSWORD": "s3cret"}),
+        ("--console", {"BLUMFELD_CONSOLE_PASSWORD": "s3cret"}),
+    ],
+)
+def test_a_value_that_may_be_secret_is_not_recorded_and_its_variable_is_named(up, options, variables):
+    start(up, f"--data data --port 7001 {options}", variables)
+    advice = advice_for(up)
+    assert "s3cret" not in encode(up.record) + advice
+    assert advice.partition("not recorded: ")[2].removesuffix(".") == ", ".join(sorted(variables))
+
+
+def test_a_placeholder_is_recorded_instead_of_its_value(up):
+    variables = {"KAFKA_CONFIG_PROVIDERS": "env", "KAFKA_BROKER_RACK": "${env:RACK}", "RACK": "s3cret"}
+    assert start(up, "--data data --port 7001", variables)["broker.rack"] == "s3cret"
+    assert ("s3cret" in encode(up.record), "='${env:RACK}' " in advice_for(up)) == (False, True)
+
+
+@pytest.mark.parametrize(
+    ("line", "variables"),
+    [
+        ("--port 7001 --set log.dirs=logs", {}),
+        ("--config node.properties --set metadata.log.dir=metadata", {}),
+        ("--port 7001 --user ann:secret", {"KAFKA_LOG_DIRS": "logs"}),
+        ("--port 7001", {"BLUMFELD_DEFAULT_LOG_DIRS": "logs"}),
+    ],
+)
+def test_no_command_is_advised_that_would_lack_the_data_or_the_authentication(up, line, variables):
+    start(up, line, variables)
+    assert (advice_for(up), up.record.start_command) == (
+        "Start node 1 again with the command that first started it.",
+        None,
+    )
+
+
+def dead_cluster(up, *starts):
+    """Save the record of a supervisor, and then that of its second node, which has replaced a child."""
+    machine, key, ports = up.machine, f"id {up.machine.home}", {1: 7001, 2: 7002}
+    (machine.home / PLAN_FILE).touch()
+    supervisor = machine.save(machine.supervisor(key, ports, start=starts[0]))
+    machine.kill(supervisor.process, *(node.process for node in supervisor.nodes))
+    for later in starts[1:]:
+        machine.kill(machine.save(machine.node(key, 2, ports=ports, start=later)).process)
+    return supervisor
+
+
+def test_status_and_a_connection_error_give_the_same_advice(up):
+    dead_cluster(up, Start(["--registry"], {"KAFKA_A": "1"}), Start([], {"KAFKA_A": "1", **RETENTION}, ["KAFKA_B"]))
+    for text in CliRunner().invoke(status.command).output, with_local_clusters("GENERAL", "127.0.0.1:7001"):
+        assert "Start the cluster again with `KAFKA_A=1 blumfeld up -d --registry`.\n" in text
+        assert "lacks what node 2 was last started with: KAFKA_LOG_RETENTION_MS=-1 KAFKA_B" in text
+
+
+def test_nodes_that_were_started_one_by_one_keep_their_own_commands(up):
+    machine = up.machine
+    (machine.home / PLAN_FILE).touch()
+    for node_id in 1, 2:
+        own = Start(["--node", str(node_id)], {"KAFKA_BROKER_RACK": f"rack-{node_id}"})
+        record = machine.node(f"id {machine.home}", node_id, ports={1: 7001, 2: 7002}, start=own)
+        machine.kill(machine.save(record).process)
+    text = with_local_clusters("GENERAL", "127.0.0.1:7001")
+    assert all(f"`KAFKA_BROKER_RACK=rack-{n} blumfeld up -d --node {n}`" in text for n in (1, 2)), text
+
+
+def test_the_advice_for_an_older_record_says_what_the_command_may_lack(up):
+    dead_cluster(up, None)
+    text = with_local_clusters("GENERAL", "127.0.0.1:7001")
+    assert all(part in text for part in ("`blumfeld up -d --data ", "KAFKA_*", "--registry", "delete records")), text
+
+
+def test_a_record_with_further_fields_is_readable(up):
+    record = dead_cluster(up, Start([], RETENTION, [], []))
+    fields = json.loads(encode(record))
+    fields["start"]["later"] = 1
+    (path := record_path(record.process)).write_text(json.dumps(fields))
+    assert read_record(path) == record
+
+
+@pytest.mark.parametrize(("address", "is_local"), [("127.0.0.1:7002", True), ("127.0.0.1:7001", False), (":-1", False)])
+def test_doctor_gives_the_command_for_a_dead_local_broker(up, monkeypatch, address, is_local):
+    async def run(self, addresses):
+        self._report(Finding(address, "dead-broker", "is down", "GENERAL"))
+
+    record = up.machine.save(up.machine.supervisor("id /shop", {1: 7001, 2: 7002}, start=Start([], RETENTION)))
+    up.machine.kill(record.nodes[1].process)
+    monkeypatch.setattr(Diagnosis, "run", run)
+    (finding,) = json.loads(CliRunner().invoke(doctor.command, ["--json"]).stdout)
+    local = "Start node 2 again with `KAFKA_LOG_RETENTION_MS=-1 blumfeld up -d --data /shop --node 2`.\n"
+    assert finding["cure"] == (local if is_local else "") + "GENERAL"
