@@ -34,13 +34,11 @@ SALT_BYTES: Final = 18
 _CHANGE_HINT: Final = "Change the users with `blumfeld users` or `kafka-configs --entity-type users`"
 
 
-def read_users(
-    given: Iterable[str], get_password: Callable[[str], str], warn: Callable[[str], None] = print_warning
-) -> dict[str, str]:
+def read_users(given: Iterable[str], get_password: Callable[[str], str]) -> dict[str, str]:
     """Parse `--user` values into passwords by user name. Raises StartError and OSError.
 
     A value is `NAME:PASSWORD`, `NAME` (`get_password` supplies the password), or `@FILE` with one such value per line.
-    `warn` is called for each password in a file that begins or ends with a space.
+    A password in a file that begins or ends with a space causes a warning.
     """
     users = {}
     for text in given:
@@ -50,7 +48,7 @@ def read_users(
             if not name or not users[name]:
                 raise StartError(f"--user must be NAME:PASSWORD, and neither part may be empty{location}")
             if location and password != password.strip():
-                warn(
+                print_warning(
                     f"--user: the password of {name} begins or ends with a space{location}. Clients must send that "
                     "space too. Remove it unless it belongs to the password."
                 )
