@@ -123,6 +123,10 @@ class RawClient(asyncio.Protocol):
     def data_received(self, data):
         self._received += data
 
+    @property
+    def has_response(self):
+        return bool(self._received)
+
     def start(self, key, fields, version=3):
         """Send a request without waiting for its response."""
         request = self._broker._build(request_class(key), fields, version)

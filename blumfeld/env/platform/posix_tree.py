@@ -13,6 +13,7 @@ first process's group, but processes in other groups survive.
 from __future__ import annotations
 
 import os
+import select
 import signal
 import subprocess
 import sys
@@ -205,6 +206,15 @@ class ProcessTree:
             return bool(process.environ().get(MARKER_VARIABLE) == self._marker)
         except (psutil.Error, OSError, SystemError):  # macOS raises the last for some processes
             return False
+
+
+def is_readable(pipe: IO[bytes], *, wait: bool) -> bool:
+    """Return whether a pipe has unread bytes or has ended, or False if that is unknown. With `wait`, wait for that."""
+    with suppress(OSError, ValueError, AttributeError):  # the pipe is closed, or eventlet has removed `poll`
+        poller = select.poll()  # `select.select` rejects high descriptors
+        poller.register(pipe.fileno(), select.POLLIN)
+        return bool(poller.poll(None if wait else 0))
+    return False
 
 
 def own_ports() -> set[int]:

@@ -10,15 +10,20 @@ import sys
 assert sys.platform == "win32"
 
 import _winapi
+import msvcrt
 import os
 import shutil
 import subprocess
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, suppress
-from typing import IO
+from typing import IO, Final
 
 from blumfeld.env.platform import windows
+from blumfeld.env.unpatched import real_time
+
+_MIN_PEEK_DELAY_S: Final = 0.0001
+_MAX_PEEK_DELAY_S: Final = 0.01
 
 
 class ProcessTree:
@@ -71,6 +76,23 @@ class ProcessTree:
 
     def kill(self) -> None:
         self._cleanup.close()
+
+
+def is_readable(pipe: IO[bytes], *, wait: bool) -> bool:
+    """Poll a pipe. A thread that waited in a read instead would block the calls of all other threads for this pipe."""
+    delay_s = _MIN_PEEK_DELAY_S
+    try:
+        handle = msvcrt.get_osfhandle(pipe.fileno())
+        while True:
+            unread_bytes, *_ = _winapi.PeekNamedPipe(handle)
+            if unread_bytes or not wait:
+                return bool(unread_bytes)
+            real_time.sleep(delay_s)
+            delay_s = min(2 * delay_s, _MAX_PEEK_DELAY_S)
+    except BrokenPipeError:  # all writers have closed it
+        return True
+    except (OSError, ValueError):
+        return False
 
 
 def own_ports() -> set[int]:

@@ -111,6 +111,11 @@ class OwnerStack:
         return next((each for each in reversed(self._stack) if each.kind is Kind.FIXTURE), self._stack[0])
 
     @property
+    def run(self) -> Owner:
+        """The innermost pytest run, or else the process."""
+        return next(each for each in reversed(self._stack) if each.kind is Kind.RUN)
+
+    @property
     def is_in_test(self) -> bool:
         """Whether the running code belongs to one test."""
         return self.current.kind is Kind.TEST

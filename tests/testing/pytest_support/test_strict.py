@@ -75,6 +75,22 @@ def test_an_exception_fails_only_its_own_test(tmp_path):
     assert "test_fault: `python billing.py` printed an error after a fault" in output
 
 
+def test_the_first_record_ends_a_start(tmp_path):
+    suite = """
+import pytest
+
+@pytest.mark.parametrize("order", [{"cups": 1}, {}], ids=["valid", "bug"])
+def test_waiting(kafka, order):
+    kafka.produce("orders", order)
+    kafka.run("python billing.py", reads="orders", strict=True)
+    kafka.assert_produced("invoices", order)
+"""
+    service = SERVICE.replace('"group.id": "billing"', '"group.id": str(os.getpid()), "auto.offset.reset": "earliest"')
+    output = run(tmp_path, "-rf", code=1, billing=service, test_billing=suite)
+    assert re.findall(r"^FAILED \S*::(\S+)", output, re.MULTILINE) == ["test_waiting[bug]"], output
+    assert re.findall(r"printed (\d+) doubtful", output) == ["2"], output
+
+
 def test_under_chaos_an_exception_gives_a_note(tmp_path):
     suite = SUITE.partition("def test_valid")[0].replace('invoices", value', 'invoices", value, timeout=30')
     output = run(tmp_path, "--kafka-chaos", billing=SERVICE, test_billing=suite)

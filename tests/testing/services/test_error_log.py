@@ -1,7 +1,8 @@
 """Lines of output are grouped into error entries while they are read.
 
 The files in `logs/` hold the output of real libraries. Each section begins with `=== name:` and the entries that it
-has: `line` for an error without a stack trace, and `trace` for one whose cause is "no cents".
+has: `line` for an error without a stack trace, `trace` for one whose cause is "no cents", and `doubt` for an entry
+that gives only a note.
 """
 
 import json
@@ -33,6 +34,12 @@ def entries_of(text):
     return entries
 
 
+def kind_of(entry):
+    if entry.has_trace:
+        return "trace"
+    return "line" if entry.has_level else "doubt"
+
+
 def texts_of(*lines):
     return [entry.text for entry in entries_of("\n".join(lines))]
 
@@ -41,8 +48,8 @@ def texts_of(*lines):
 def test_the_output_of_real_libraries(name):
     kinds, text = CAPTURES[name]
     entries = entries_of(text)
-    assert ["trace" if entry.has_trace else "line" for entry in entries] == kinds
-    for entry in entries:
+    assert list(map(kind_of, entries)) == kinds
+    for entry in filter(lambda each: each.is_certain, entries):
         assert entry.is_from_client or ("no cents" if entry.has_trace else "cannot bill") in with_entry("", entry.text)
     assert texts_of(text.replace("\n", "\r\n"), "12:00:00 billed\n" * 99) == [entry.text for entry in entries]
 
@@ -79,15 +86,11 @@ def test_patterns_match_frames_and_messages(encode):
     assert [each for each in patterns if not entry.matches(re.compile(each))] == ["NotFound", "Hidden"]
 
 
-@pytest.mark.parametrize("rest", ["", "INFO billed", "  'x',\n" * 99], ids=["end", "next line", "limit"])
-def test_an_object_that_is_not_closed_hides_no_error(rest, monkeypatch):
-    monkeypatch.setattr("blumfeld.testing.services.error_log._MAX_OBJECT_CHARS", 100)
-    entries = []
-    scanner = ErrorScanner(entries.append)
-    scanner.feed_lines(f"{{\n  level: 'error',\n  message: 'cannot bill',\n{rest}")
-    assert len(entries) == bool(rest)
-    scanner.end_object()
-    assert len(entries) == 1
+@pytest.mark.parametrize("rest", ["", "INFO billed", "  'x',\n" * 99], ids=["end", "next line", "long"])
+def test_an_object_that_is_not_closed_hides_no_error(rest):
+    entries = entries_of(f"{{\n  level: 'error',\n  message: 'cannot bill',\n{rest}\n{PYTHON}\nERROR other")
+    assert "cannot bill" in entries[0].text
+    assert list(map(kind_of, entries))[-2:] == ["trace", "line"]
 
 
 @pytest.mark.parametrize("indent", [0, 2])

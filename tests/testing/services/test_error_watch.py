@@ -65,7 +65,7 @@ def test_a_start_and_a_stop_do_not_count():
         service.stop()
         service.start()
         assert "room" in service.output
-    assert world.notes == []
+    assert [("2 doubtful entries" in each, "room" in each) for each in world.notes] == [(True, False)]
 
 
 def test_a_stop_does_not_hide_an_earlier_error():
@@ -176,7 +176,8 @@ def test_patterns_match_the_text_of_a_json_log_with_or_without_escapes(pattern):
         assert outcome(world, line.replace("gr", "").replace("C:", "").replace("Key", ""))
 
 
-def test_many_errors_hide_no_other_one():
+def test_many_errors_hide_no_other_one(monkeypatch):
+    monkeypatch.setattr(error_watch, "MAX_CHARS", 0)
     many = "\n".join(["ERROR:root:noise"] * 2 * error_watch.MAX_ERRORS)
     with fake_world() as world:
         service = world.run("orders", strict=True, ignore_errors="noise")
@@ -192,6 +193,10 @@ def test_wrong_arguments_are_rejected():
             world.run(ignore_errors=["x"])
         with pytest.raises(ValueError, match=r"re\.escape"):
             world.run(strict=True, ignore_errors=["("])
+        with pytest.raises(ValueError, match=r"^errors: .*pass strict=True"):
+            world.run(errors="x")
+        with pytest.raises(ValueError, match=r"^errors: "):
+            world.run(strict=True, errors="(")
         with pytest.raises(TypeError, match="strict: expected"):
             world.run(strict="false")
         with pytest.raises(RuntimeError, match="no test is running"):

@@ -16,6 +16,7 @@ LIMIT = 5
 )
 def test_the_number_of_errors_does_not_change_the_verdict(monkeypatch, count, text, is_disrupted, fails):
     monkeypatch.setattr(error_watch, "MAX_ERRORS", LIMIT)
+    monkeypatch.setattr(error_watch, "MAX_CHARS", 0)
     with fake_world() as world:
         world.run("orders", strict=True)
         assert bool(outcome(world, lambda: is_disrupted and owners.disrupt(world.broker), *[text] * count)) == fails

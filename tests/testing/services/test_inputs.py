@@ -60,7 +60,11 @@ def test_a_backlog_is_a_record_that_exists_and_is_not_committed():
                 suite.commit(group, "visits", 1, offset)
             assert [has_backlog(group) for group in ("behind", "done", "new")] == [True, False, True]
             assert has_backlog("done", "behind")
-            assert inputs.latest_values(connection, None, 9) == [b"tea", b"coffee"]
+            assert inputs.latest_values(connection, ["visits"], lambda _: 9) == {b"tea", b"coffee"}
+            assert inputs.latest_values(connection, ["visits"], lambda _: 9, is_wanted=b"tea".__eq__) == {b"tea"}
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr(inputs, "_MAX_KEPT_BYTES", len("teacoffee") - 1)
+                assert inputs.latest_values(connection, ["visits"], lambda _: 9) is None
             suite.subscribe("visits", "new")
         with suite.test():
             assert not has_backlog("behind")

@@ -1,5 +1,6 @@
 """A program's output is kept in bounded memory, and is safe to print."""
 
+import os
 import random
 import threading
 from io import BytesIO
@@ -8,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from blumfeld.testing.helpers import polling
+from blumfeld.testing.services import output as output_module
 from blumfeld.testing.services.output import Output
 
 
@@ -96,3 +98,35 @@ def test_settling_is_brief(clock, text, limit_s):
     clock.on_sleep = lambda: output.read_from(BytesIO(text))
     output.settle()
     assert clock.now_s < limit_s
+
+
+def test_bytes_that_the_reader_has_not_taken_yet_are_no_pause(clock, monkeypatch):
+    is_waiting, may_read, is_scanned = threading.Event(), threading.Event(), threading.Event()
+    is_readable = output_module.is_readable
+
+    def is_readable_late(pipe, *, wait):
+        if wait:
+            is_waiting.set()
+            may_read.wait()
+        return is_readable(pipe, wait=wait)
+
+    def read_after_a_second():
+        if clock.now_s > 1:
+            may_read.set()
+            is_scanned.wait()
+
+    monkeypatch.setattr(output_module, "is_readable", is_readable_late)
+    output, (read_end, write_end) = Output(on_error=lambda _: is_scanned.set()), os.pipe()
+    with open(read_end, "rb") as pipe, open(write_end, "wb", buffering=0) as program:
+        reader = threading.Thread(target=output.read_from, args=[pipe], daemon=True)
+        reader.start()
+        is_waiting.wait()
+        assert not is_readable(pipe, wait=False)
+        program.write(b"ERROR a\n")
+        clock.on_sleep = read_after_a_second
+        output.settle()
+        was_scanned = is_scanned.is_set()
+        may_read.set()
+        program.close()
+        reader.join()
+    assert was_scanned
