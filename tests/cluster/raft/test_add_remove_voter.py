@@ -10,6 +10,7 @@ from blumfeld.cluster.raft.core.messages import (
     BeginQuorumEpochRequest,
     ChangeVotersResponse,
     FetchRequest,
+    FetchResponse,
     RemoveVoterRequest,
     UpdateVoterRequest,
     VoteRequest,
@@ -233,21 +234,59 @@ def test_quorum_grows_from_one_voter_to_two_and_back(quorum: Quorum) -> None:
     assert only.last_response == ChangeVotersResponse(ErrorCode.NONE), "the remaining voter is a majority"
 
 
+def replace_disk(node: Node) -> None:
+    node.key = ReplicaKey(node.id, OTHER)
+    node.persisted, node.snapshots = None, {}
+    node.entries.clear()
+    node.restart()
+
+
 @pytest.mark.parametrize("how", ["auto_join", "replaces_lost_voter"])
 def test_voter_with_a_new_disk_replaces_its_old_entry(quorum: Quorum, how: str) -> None:
     leader, _, third = quorum.of(3, **{how: True}).with_leader(1)
-    third.key = ReplicaKey(3, OTHER)
-    third.persisted, third.snapshots = None, {}
-    third.entries.clear()
-    third.restart()
+    replace_disk(third)
     quorum.settle(600)
-    assert not third.core.is_voter
+    assert third.core.is_committed_voter == (how == "replaces_lost_voter"), "only auto-join waits for its timer"
     quorum.settle(4 * quorum.options.fetch_timeout_ms)
     third.assert_sent(RemoveVoterRequest, voter=key_of(3))
     third.assert_sent(AddVoterRequest, ack_when_committed=False)
     assert third.core.is_voter
     assert all(node.core.log.voters.get(3) == Voter(third.key, (endpoint_of(3),)) for node in quorum)
     assert leader.core.log.voters_offset < leader.core.high_watermark
+
+
+def test_replacement_of_a_lost_voter_does_not_undo_a_later_removal(quorum: Quorum) -> None:
+    leader, _, third = quorum.of(3, replaces_lost_voter=True).with_leader(1)
+    replace_disk(third)
+    quorum.settle(600)
+    leader.receive(RemoveVoterRequest(third.key))
+    quorum.settle(4 * quorum.options.fetch_timeout_ms)
+    assert voter_ids_on(*quorum) == [[1, 2]] * 3
+
+
+def test_removed_voter_with_a_new_disk_stays_an_observer_however_slowly_it_catches_up(quorum: Quorum) -> None:
+    leader, second, third = quorum.of(3, replaces_lost_voter=True).with_leader(1)
+    for value in range(20):
+        leader.append(value)
+        quorum.deliver()
+    leader.receive(remove(3))
+    quorum.settle(600)
+    replace_disk(third)
+    behind_ms = 0
+    while third.core.log.end_offset < leader.core.log.end_offset:
+        behind_ms += 400
+        quorum.advance(400)
+        for source, target in (second, leader), (leader, second), (third, second), (second, third):
+            quorum.deliver(source, to=target)
+        quorum.deliver(third, to=leader)
+        for envelope in quorum.in_flight_messages:
+            if envelope.target == third.id and isinstance(envelope.content, FetchResponse):
+                envelope.content = envelope.content._replace(batches=envelope.content.batches[:1])
+        quorum.deliver(leader, to=third)
+        assert behind_ms < 60_000
+    assert behind_ms > 2 * quorum.options.fetch_timeout_ms
+    quorum.settle(4 * quorum.options.fetch_timeout_ms)
+    assert voter_ids_on(*quorum) == [[1, 2]] * 3
 
 
 def test_auto_join_adds_controllers_but_not_brokers(quorum: Quorum) -> None:

@@ -78,6 +78,7 @@ EVENTS = (
     "election",
     "leader removed",
     "log cleaned",
+    "lost voter replaced",
     "quorum upgraded",
     "snapshot installed",
     "snapshot taken",
@@ -130,7 +131,15 @@ class World:
         self.voters_change = random.random() < 0.6
         self.auto_join = self.voters_change and random.random() < 0.5
         """Whether controllers join the quorum automatically."""
-        options = OPTIONS._replace(fetch_max_bytes=random.choice((1, 1, 2, 6)), auto_join=self.auto_join)
+        self.replaces_lost_voter = not self.auto_join and seed % 4 in (1, 2)
+        """Whether a controller with a new disk replaces its old entry at once, as those of `up --brokers N` do."""
+        self._replacing: set[tuple[ReplicaKey, int]] = set()
+        """Each replica and incarnation that has asked to remove its old entry, unless an operator has removed it."""
+        options = OPTIONS._replace(
+            fetch_max_bytes=random.choice((1, 1, 2, 6)),
+            auto_join=self.auto_join,
+            replaces_lost_voter=self.replaces_lost_voter,
+        )
         self.replicas = [
             Replica(self, i, voters=self.voters, options=options)
             if i <= voters
@@ -226,9 +235,20 @@ class World:
     def send(self, sender: Replica, effect: Send) -> None:
         target = self._by_endpoint[effect.endpoint]
         assert effect.node_id in (None, target.id)
+        if self.replaces_lost_voter:
+            self._note_replacement(sender, effect.request)
         token = Token(sender, sender.incarnation, effect.correlation_id, effect.request)
         has_moved = effect.endpoint != target.endpoint
         self._transmit(sender.id, target.id, self._refuse_old_address if has_moved else self._arrive, target, token)
+
+    def _note_replacement(self, sender: Replica, request: Request) -> None:
+        """Check that a replica removes only a lost disk of its own node, and remember that it must take its place."""
+        if isinstance(request, RemoveVoterRequest):
+            if request.voter.id != sender.id or request.voter not in self.invariants.lost_disks:
+                self.invariants.fail(sender, f"asks to remove {request.voter}, which is not its lost disk")
+            self._replacing.add((sender.key, sender.incarnation))
+        elif isinstance(request, AddVoterRequest):
+            self.count("lost voter replaced")
 
     def _refuse_old_address(self, target: Replica, token: Token) -> None:
         """Refuse a connection to a replica's former address."""
@@ -292,7 +312,7 @@ class World:
                 self._change_voters,
                 self._replace_disk,
             ),
-            (8, 4, 7, 3, 3, 2, 12 * self.voters_change, 6 * self.auto_join),
+            (8, 4, 7, 3, 3, 2, 12 * self.voters_change, 6 * self.auto_join + 30 * self.replaces_lost_voter),
         )[0](replica)
         self.at(self.now + self.random.random() * 160, self._inject_fault)
 
@@ -363,6 +383,7 @@ class World:
             voters, request = leader.core.log.voters, None
             if replica.key in voters and self._voters_are_current():
                 request = RemoveVoterRequest(replica.key)
+                self._replacing.discard((replica.key, replica.incarnation))
             elif replica.can_vote and replica.id not in voters.ids:
                 voter = Voter(replica.key, (replica.endpoint,))
                 request = AddVoterRequest(voter, ack_when_committed=self.random.random() < 0.5)
@@ -458,8 +479,11 @@ class World:
             and all(replica.up and replica.applied > self.committed_when_healed + 10 for replica in self.replicas)
             and len({replica.core.epoch for replica in self.replicas}) == 1
             and self._voters_are_committed()
-            and all(replica.core.is_voter for replica in self.replicas if replica.can_vote and self.auto_join)
+            and all(replica.core.is_voter for replica in self.replicas if self._must_be_voter(replica))
         )
+
+    def _must_be_voter(self, replica: Replica) -> bool:
+        return (replica.can_vote and self.auto_join) or (replica.key, replica.incarnation) in self._replacing
 
     @property
     def story(self) -> str:

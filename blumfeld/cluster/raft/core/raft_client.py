@@ -105,6 +105,8 @@ class RaftCore:
         self.lost_elections = 0
         self.should_join = options.auto_join or options.joins_once
         """Whether this replica asks the leader to add it as a voter."""
+        self.is_replacing = False
+        """Whether this replica has begun to replace its node's lost voter, and is not a committed voter yet."""
         self.joins_rebuilt_quorum = options.joins_rebuilt_quorum and log.end_offset == 0
         has_history = persisted is not None and (vote_floor != START or persisted.voted is not None)
         is_blank = options.blank_voter_wait_ms > 0 and log.end_offset == 0 and not has_history
@@ -185,6 +187,12 @@ class RaftCore:
     @property
     def is_voter(self) -> bool:
         return self.key in self.log.voters
+
+    @property
+    def is_committed_voter(self) -> bool:
+        """Whether this replica is in both the current and the last committed voter set."""
+        committed_voters, _ = self.log.voters_at(self.high_watermark - 1)
+        return self.is_voter and self.key in committed_voters
 
     @property
     def can_be_candidate(self) -> bool:

@@ -105,6 +105,7 @@ def update_high_watermark(core: RaftCore, role: Leader) -> None:
 def advance_high_watermark(core: RaftCore, offset: int) -> None:
     if offset > core.high_watermark:
         core.high_watermark = offset
+        core.is_replacing = core.is_replacing and not core.is_committed_voter
         core.emit(HighWatermark(offset))
 
 
