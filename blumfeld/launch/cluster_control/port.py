@@ -12,7 +12,7 @@ import os
 import socket
 import threading
 from collections.abc import Iterable, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 from blumfeld.concurrency.executor import ThreadPool
@@ -20,6 +20,9 @@ from blumfeld.control.port import ControlServer, encode_json
 from blumfeld.env.environment import Env
 from blumfeld.env.event_loop import RealTimeEventLoop
 from blumfeld.launch.cluster_control.endpoints import READ_ONLY, ClusterEndpoints, ManagedBroker
+
+if TYPE_CHECKING:
+    from blumfeld.launch.processes.rejoins import Rejoins
 
 LOOPBACK: Final = "127.0.0.1"
 MAX_CONCURRENT_REQUESTS: Final = 32
@@ -34,17 +37,23 @@ class ClusterPort(ControlServer):
         node_urls: The URLs of the brokers' own control ports. If any of those ports requires a secret, this port also
             requires one.
         restart_problem: If brokers cannot be stopped or started, the error message to return for such requests.
+        rejoins: If a supervisor runs the brokers, its view of those that it has started again.
     """
 
     read_only = READ_ONLY
 
     def __init__(
-        self, brokers: Sequence[ManagedBroker], node_urls: Iterable[str], restart_problem: str | None = None
+        self,
+        brokers: Sequence[ManagedBroker],
+        node_urls: Iterable[str],
+        restart_problem: str | None = None,
+        *,
+        rejoins: Rejoins | None = None,
     ) -> None:
         self.has_secret = any(urlsplit(url).path for url in node_urls)
         secret = os.urandom(16).hex() if self.has_secret else ""
         super().__init__(secret)
-        self._endpoints = ClusterEndpoints(brokers, restart_problem)
+        self._endpoints = ClusterEndpoints(brokers, restart_problem, rejoins)
         self._workers = ThreadPool(Env.real().threads, "blumfeld-control", MAX_CONCURRENT_REQUESTS)
         listener = socket.create_server((LOOPBACK, 0))
         self.url = f"http://{LOOPBACK}:{listener.getsockname()[1]}" + (f"/{secret}" if secret else "")

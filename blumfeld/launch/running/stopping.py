@@ -17,7 +17,16 @@ import psutil
 
 from blumfeld.launch.running import cleanup
 from blumfeld.launch.running.clusters import RUNNING, LocalCluster
-from blumfeld.launch.running.records import CLUSTER_STOP, STOP_REQUEST, Process, read_records, record_path
+from blumfeld.launch.running.records import (
+    CLUSTER_STOP,
+    STOP_REQUEST,
+    Process,
+    Record,
+    ended_path,
+    read_record,
+    read_records,
+    record_path,
+)
 from blumfeld.launch.running.selection import check_unlocked
 
 STOP_TIMEOUT_S: Final = 90.0
@@ -28,7 +37,7 @@ class StopError(Exception):
     """A process cannot be stopped, or does not respond. The message states the cause and the fix."""
 
 
-def stop_cluster(cluster: LocalCluster, *, kill: bool) -> list[int]:
+def stop_cluster(cluster: LocalCluster, *, kill: bool, warn: Callable[[str], None] = lambda text: None) -> list[int]:
     """Stop all processes of a cluster, and return the IDs of the nodes that were running.
 
     Raises StopError and NotRecorded.
@@ -41,10 +50,29 @@ def stop_cluster(cluster: LocalCluster, *, kill: bool) -> list[int]:
             processes += [node.process for node in record.nodes if node.process is not None]
         with suppress(OSError):  # a full disk must not prevent the stop
             record_path(record.process, CLUSTER_STOP).touch()
+    supervisor, began = None if kill else cluster.supervisor, time.monotonic()
+    stopped = [node.entry.id for node in cluster.nodes if node.state == RUNNING]
+    children = [node.entry.id for node in cluster.nodes if node.state == RUNNING and node.record == supervisor]
     _end(processes, kill=kill)
+    failures = [] if supervisor is None else _describe_failures(supervisor, children)
     cleanup.forget(cluster.records)
     check_unlocked(directory for record in running for directory in record.directories)
-    return [node.entry.id for node in cluster.nodes if node.state == RUNNING]
+    if failures:
+        raise StopError("\n".join(["The cluster has stopped, but not cleanly:", *failures]))
+    if supervisor is not None and children and time.monotonic() - began >= supervisor.stop_timeout_s:
+        warn(
+            "a node may have been killed, because an earlier release started this cluster, and its supervisor waits "
+            f"only {supervisor.stop_timeout_s:.0f} s for a node. Such a node recovers its logs at its next start."
+        )
+    return stopped
+
+
+def _describe_failures(supervisor: Record, node_ids: Sequence[int]) -> list[str]:
+    """Return a line for each of these children that the supervisor, which has exited, has recorded as dead."""
+    with suppress(OSError):
+        if (last := read_record(ended_path(supervisor.process))) is not None:
+            return [f"  node {node.id}: {node.cause}" for node in last.nodes if node.id in node_ids and node.cause]
+    return []
 
 
 def stop_node(cluster: LocalCluster, node_id: int, *, kill: bool) -> list[int]:
@@ -98,7 +126,7 @@ def _end(processes: Sequence[Process], *, kill: bool) -> None:
         _signal(process, signal.SIGCONT)  # a suspended process cannot shut down
     if not wait_for(lambda: not any(process.is_running for process in awaited)):
         pids = ", ".join(sorted({str(process.pid) for process in awaited if process.is_running}))
-        fix = "" if kill else ". Add --kill to stop them without a clean shutdown"
+        fix = "" if kill else ". Repeat the command to keep waiting. Add --kill to stop them without a clean shutdown"
         raise StopError(f"The processes {pids} are still running after {STOP_TIMEOUT_S:.0f} s{fix}")
 
 

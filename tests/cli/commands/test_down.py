@@ -81,6 +81,15 @@ def test_a_killed_node_returns_and_down_leaves_no_process(state):
     assert succeed("down", "--data", "data") == "No cluster is running in data\n"
 
 
+def test_an_in_memory_cluster_keeps_its_records_in_a_rolling_restart_without_a_pause():
+    servers = banner_value(succeed("up", "-d", "--brokers", "3", "--port", "0"), "bootstrap")
+    succeed("produce", "orders", "tea", "coffee", bootstrap=servers)
+    for node in "123":
+        succeed("down", "--node", node, bootstrap=servers)
+        succeed("up", "-d", "--node", node)
+    assert sorted(succeed("consume", "orders", "--from-start", bootstrap=servers).split()) == ["coffee", "tea"]
+
+
 @pytest.mark.full
 @pytest.mark.parametrize("by_down", [True, False], ids=["down", "SIGKILL"])
 def test_replacing_every_node_keeps_the_registry_and_the_console(by_down, tmp_path, monkeypatch):
@@ -108,15 +117,14 @@ def test_replacing_every_node_keeps_the_registry_and_the_console(by_down, tmp_pa
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("services", [(), ("--registry", "0")], ids=["alone", "registry"])
-def test_only_a_supervisor_with_services_waits_for_the_last_replacement(services):
-    succeed("up", "-d", "--brokers", "2", "--data", "data", "--port", "0", *services)
+def test_a_detached_supervisor_waits_for_the_last_replacement():
+    succeed("up", "-d", "--brokers", "2", "--data", "data", "--port", "0")
     (supervisor,) = read_records()
     for node in supervisor.nodes:
         os.kill(node.process.pid, signal.SIGKILL)
         wait_until(lambda node=node: not node.is_running)
         succeed("up", "-d", "--data", "data", "--node", str(node.id))
-    wait_until(lambda: supervisor.is_running == bool(services))
+    assert supervisor.is_running
     for record in read_records():
         if not record.is_supervisor:
             os.kill(record.process.pid, signal.SIGKILL)

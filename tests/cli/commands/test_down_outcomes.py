@@ -37,7 +37,7 @@ class Clusters:
         patch.delenv("BLUMFELD_BOOTSTRAP", raising=False)
         patch.chdir(home)
 
-    def _stop(self, cluster, node_id=None, *, kill):
+    def _stop(self, cluster, node_id=None, *, kill, warn=None):
         name = cluster.records[0].cluster_id
         self.stops.append((name, node_id, kill))
         if name in self.errors:
@@ -124,3 +124,24 @@ def test_a_stopped_node_that_was_configured_alone_selects_no_running_peer(cluste
     machine.kill(record.process)
     assert run(f"down {option.format(node_id)}").exit_code == 0
     assert clusters.stops == ([("third", None, False)] if node_id == 1 else [])
+
+
+@pytest.mark.parametrize(
+    ("options", "has_died", "is_warned"),
+    [
+        ("--node 2", False, True),
+        ("--node 2 --kill", False, True),
+        ("--node 2", True, False),
+        ("--node 1", False, False),
+        ("--node 3", False, False),
+        ("", False, False),
+    ],
+)
+def test_the_stop_of_a_node_warns_while_another_one_is_copying(clusters, options, has_died, is_warned):
+    copying, other = clusters.first.nodes
+    clusters.machine.save(clusters.first._replace(nodes=[copying._replace(lacking="is still copying"), other]))
+    if has_died:
+        clusters.machine.kill(copying.process)
+    result = run(f"down {options}")
+    warning = "Warning: node 1 is still copying, so stopping node 2 can lose records.\n"
+    assert (result.exit_code, result.stderr, len(clusters.stops)) == (0, warning * is_warned, 1)

@@ -138,19 +138,6 @@ def test_one_surviving_in_memory_broker_restores_the_other_two(tmp_path: Path) -
         assert process.stop() == 0
 
 
-@pytest.mark.parametrize(("brokers", "serving", "is_another"), [(2, 1, False), (3, 2, True), (3, 1, False)])
-def test_in_memory_node_gets_new_directory_id_only_if_a_majority_remains(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, brokers: int, serving: int, is_another: bool
-) -> None:
-    monkeypatch.setattr(Supervisor, "_ready_count", serving)
-    plan, file = Plan.create(brokers=brokers), str(tmp_path / PLAN_FILE)
-    plan.save(file)
-    Supervisor(plan, file, str(tmp_path), restart=True)._replace_directory_id(1)
-    kept = Plan.load(file)
-    assert (kept.node(1).directory_id != plan.node(1).directory_id) == is_another
-    assert kept.nodes[1:] == plan.nodes[1:]
-
-
 @pytest.mark.parametrize(
     ("code", "last_line", "cause"),
     [

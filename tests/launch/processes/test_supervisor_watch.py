@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import signal
 import threading
@@ -10,19 +11,27 @@ from types import SimpleNamespace
 
 import pytest
 
-from blumfeld.launch.processes import supervisor
-from blumfeld.launch.processes.broker import BrokerProcess, describe_exit
+from blumfeld.launch.processes import rejoins, supervisor
+from blumfeld.launch.processes.broker import BrokerProcess, StartFailed, describe_exit
 from blumfeld.launch.processes.supervisor import WATCH_INTERVAL_S, Supervisor
 from blumfeld.launch.running.clusters import read_clusters
 from blumfeld.launch.running.recorder import Recorder
-from blumfeld.launch.running.records import START_REQUEST, STOP_REQUEST, record_path
+from blumfeld.launch.running.records import (
+    CLUSTER_STOP,
+    START_REQUEST,
+    STOP_REQUEST,
+    ended_path,
+    read_record,
+    record_path,
+)
+from blumfeld.node.membership import Membership
 from blumfeld.node.plan import PLAN_FILE, Plan
 from blumfeld.node.ready_file import Ready, ReadyBroker
 from tests.launch.running.fake_records import Machine
 
 pytestmark = pytest.mark.skipif(os.name != "posix", reason="Windows has no records")
 
-PORTS = {1: 9092, 2: 9093}
+PORTS = {1: 9092, 2: 9093, 3: 9094}
 ROUTINE = "2026-01-01 00:00:00 WARNING Broker 2 is fenced"
 BELOW_MIN_ISR = "2026-01-01 00:00:00 WARNING Partition a-0 has 1 of 2 replicas in sync"
 EARLIER_CLUSTER = "2026-01-01 00:00:00 WARNING Client a comes from an earlier cluster: restart it"
@@ -35,6 +44,7 @@ class Child:
         self._machine, self.id, self.flags, self.print = machine, node_id, flags, on_line
         self.ready_file = str(machine.home / f"{node_id}.ready")
         self.starts, self.shutdown_code, self.start_error = 0, 0, None
+        self.shutdown_s, self._exit_at_s = 0, math.inf
 
     def start(self):
         if self.start_error:
@@ -46,6 +56,9 @@ class Child:
 
     @property
     def is_running(self):
+        if self._machine.now_s >= self._exit_at_s:
+            self._exit_at_s = math.inf
+            self.exit(self.shutdown_code)
         return self._process.is_running
 
     def poll_ready(self):
@@ -62,14 +75,10 @@ class Child:
             self.exit_code = code
 
     def request_stop(self):
-        self.exit(self.shutdown_code)
+        self._exit_at_s = self._machine.now_s + self.shutdown_s
 
     def kill(self):
         self.exit(-signal.SIGKILL)
-
-    def stop(self, timeout_s):
-        self.request_stop()
-        return self.exit_code
 
     def wait(self, timeout_s):
         assert not self.is_running
@@ -95,16 +104,18 @@ class StopEvent(threading.Event):
 
 
 class Cluster:
-    """A supervisor of two children, with its record."""
+    """A supervisor of `count` children, with its record. They keep their data in memory unless `data` is given."""
 
-    def __init__(self, machine, *, is_recorded=True, is_started=True, **options):
-        self.machine, self.restarted = machine, []
-        self.recorder = Recorder(machine.supervisor("id /shop", PORTS)).__enter__()
-        plan, recorder = Plan.create(brokers=2), self.recorder if is_recorded else None
-        self.supervisor = Supervisor(plan, str(machine.home / PLAN_FILE), "", recorder=recorder, **options)
+    def __init__(self, machine, count=2, *, data=None, is_recorded=True, is_detached=True, is_started=True, **options):
+        self.machine, self.restarted, self.plan_file = machine, [], str(machine.home / PLAN_FILE)
+        record = machine.supervisor("id /shop", {node_id: PORTS[node_id] for node_id in range(1, count + 1)})
+        self.recorder = Recorder(record if is_detached else record._replace(log=None)).__enter__()
+        plan, recorder = Plan.create(brokers=count, data=data), self.recorder if is_recorded else None
+        plan.save(self.plan_file)
+        self.supervisor = Supervisor(plan, self.plan_file, "", recorder=recorder, **options)
         self.supervisor._stopping = self._event = StopEvent()
         self.supervisor.on_restarted = lambda ready: self.restarted.append(ready.brokers[0].pid)
-        self.first, self.second = self.supervisor.processes
+        self.first, self.second, *self.others = self.supervisor.processes
         if is_started:
             assert self.supervisor.start()
 
@@ -130,6 +141,13 @@ def machine(tmp_path, monkeypatch):
     def for_node(plan_file, node_id, temp_dir, *flags, on_line):
         return Child(machine, node_id, flags, on_line)
 
+    def sleep(_):
+        machine.now_s += 1
+        machine.on_sleep()
+
+    machine.now_s, machine.on_sleep = 0, lambda: None
+    for module in supervisor, rejoins:
+        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: machine.now_s, sleep=sleep))
     monkeypatch.setattr(BrokerProcess, "for_node", for_node)
     monkeypatch.setattr(supervisor, "signal", SimpleNamespace(SIGINT=signal.SIGINT, signal=lambda *_: None))
     monkeypatch.delenv("BLUMFELD_LOG", raising=False)
@@ -232,17 +250,23 @@ def test_a_handle_controls_a_child_despite_the_restart_option(machine, end):
     assert not cluster.first.is_running
 
 
-@pytest.mark.parametrize(("is_recorded", "has_services", "is_replaced"), list(product([True, False], repeat=3)))
+@pytest.mark.parametrize(
+    ("is_recorded", "is_detached", "has_services", "is_replaced"), list(product([True, False], repeat=4))
+)
 def test_a_supervisor_outlives_its_children_only_to_serve_their_replacements(
-    machine, is_recorded, has_services, is_replaced
+    machine, is_recorded, is_detached, has_services, is_replaced
 ):
-    cluster = Cluster(machine, is_recorded=is_recorded, **({"has_services": True} if has_services else {}))
+    options = {"has_services": True} if has_services else {}
+    cluster = Cluster(machine, is_recorded=is_recorded, is_detached=is_detached, **options)
     cluster.first.exit(3)
     cluster.second.exit(4)
     if is_replaced:
-        machine.save(machine.node("id /shop", 1, ports=PORTS))
-    is_needed = is_recorded and has_services and is_replaced
+        replacement = machine.save(machine.node("id /shop", 1, ports=PORTS))
+    is_needed = is_recorded and (is_detached or has_services) and is_replaced
     assert cluster.watch() == is_needed
+    if is_needed:
+        machine.kill(replacement.process)
+        assert not cluster.watch()
     assert cluster.supervisor.stop() == (0 if is_needed else 3)
 
 
@@ -280,6 +304,105 @@ def test_the_exit_code_is_that_of_the_children_that_ran_last(machine, first, sec
             assert handle.stop() == own_code
     cluster.watch()
     assert cluster.supervisor.stop() == code
+
+
+@pytest.mark.parametrize(
+    ("voters", "has_data", "is_new"), [([1, 2, 3], False, True), ([1, 2], False, False), ([1, 2, 3], True, False)]
+)
+def test_only_an_empty_node_that_the_voters_can_admit_gets_a_new_directory_id(machine, voters, has_data, is_new):
+    cluster = Cluster(machine, 3, data=str(machine.home / "data") if has_data else None)
+    before = Plan.load(cluster.plan_file)
+    for child in cluster.supervisor.processes:
+        Membership(voters, is_voter=child.id in voters).write(child.ready_file)
+    cluster.first.exit(3)
+    cluster.request(START_REQUEST, 1)
+    after = Plan.load(cluster.plan_file)
+    assert (after.node(1).directory_id != before.node(1).directory_id) == is_new
+    assert after.nodes[1:] == before.nodes[1:]
+    assert cluster.recorder.record.voters == (None if has_data else voters)
+
+
+@pytest.mark.parametrize("waited_s", [14, 15])
+def test_a_restart_is_published_at_once_but_is_over_only_for_a_full_member_or_after_the_limit(machine, waited_s):
+    def progress():
+        assert cluster.watch()
+        entry = cluster.recorder.record.nodes[0]
+        return entry.is_ready, entry.lacking
+
+    cluster = Cluster(machine, 3)
+    cluster.first.exit(3)
+    cluster.request(START_REQUEST, 1)
+    machine.now_s += 60  # the limit applies only once the node serves
+    assert progress() == (False, "is still starting")
+    Membership([2, 3], is_voter=False, awaits_vote=True).write(cluster.first.ready_file)
+    cluster.first.poll_ready()
+    assert (progress(), cluster.restarted) == ((False, "is not a voter yet"), [cluster.first.pid])
+    Membership([1, 2, 3], partitions_to_copy=4).write(cluster.first.ready_file)
+    machine.now_s += waited_s
+    assert progress() == (waited_s == 15, "is still copying 4 of its partitions")
+    Membership([1, 2, 3]).write(cluster.first.ready_file)
+    assert progress() == (True, "")
+
+
+def test_a_node_with_data_lacks_nothing_while_it_restarts(machine):
+    cluster = Cluster(machine, data=str(machine.home / "data"))
+    cluster.first.exit(3)
+    cluster.request(START_REQUEST, 1)
+    assert cluster.recorder.record.nodes[0].lacking == ""
+
+
+@pytest.mark.parametrize(("shutdown_s", "reports"), [(14, 0), (40, 2), (599, 39)])
+def test_the_supervisor_names_a_slow_child_and_waits_for_it(machine, printed, shutdown_s, reports):
+    cluster = Cluster(machine)
+    cluster.second.shutdown_s = shutdown_s
+    assert (cluster.supervisor.stop(), cluster.second.exit_code, machine.now_s) == (0, 0, shutdown_s)
+    waiting = f"node 2 | Waiting for process {cluster.second.pid} to shut down"
+    assert printed() == [f"{waiting} ({15 * (n + 1)} s so far; it is killed after 600 s)" for n in range(reports)]
+
+
+@pytest.mark.parametrize(("is_detached", "by_down"), [(True, True), (True, False), (False, True)])
+def test_stuck_children_are_killed_together_and_recorded(machine, printed, is_detached, by_down):
+    cluster = Cluster(machine, 3, is_detached=is_detached)
+    own = cluster.recorder.record.process
+    cluster.first.shutdown_s = cluster.second.shutdown_s = math.inf
+    if by_down:
+        record_path(own, CLUSTER_STOP).touch()
+    assert (cluster.supervisor.stop(), machine.now_s) == (1, 600)
+    assert printed()[-2:] == [f"node {n} | Killing the node, because it has not shut down within 600 s" for n in (1, 2)]
+    cluster.recorder.__exit__()
+    machine.kill(own)
+    last, cause = read_record(ended_path(own)), "killed by its supervisor, because it did not shut down within 600 s"
+    assert ([node.cause for node in last.nodes], last.stop_timeout_s) == ([cause, cause, None], 600)
+
+
+def test_a_handle_reports_that_it_has_killed_a_stuck_child(machine, printed):
+    cluster = Cluster(machine)
+    cluster.first.shutdown_s = math.inf
+    assert (cluster.supervisor.brokers[0].stop(), machine.now_s) == (-signal.SIGKILL, 600)
+    assert "Killing the node" in printed()[-1]
+    assert [state.partition(",")[0] for state in cluster.states()] == ["killed by its supervisor", "running"]
+
+
+def test_a_stop_request_is_confirmed_while_the_cluster_shuts_down(machine):
+    cluster = Cluster(machine)
+    cluster.first.shutdown_s = math.inf
+    (request := record_path(cluster.recorder.record.process, f"{STOP_REQUEST}1")).touch()
+    machine.on_sleep = lambda: request.exists() or cluster.first.kill()
+    assert (cluster.supervisor.stop(), machine.now_s) == (0, 1)
+
+
+@pytest.mark.parametrize(("is_interrupted", "waited_s"), [(True, 600), (False, 30)])
+def test_a_stuck_child_of_an_unfinished_start_is_killed_with_an_error(machine, printed, is_interrupted, waited_s):
+    def fail():
+        raise StartFailed("no port")
+
+    cluster = Cluster(machine, is_started=False)
+    cluster.first.shutdown_s, cluster.second.poll_ready = math.inf, fail
+    if is_interrupted:
+        cluster.supervisor._stopping.set()
+    with pytest.raises(StartFailed, match="was killed" if is_interrupted else "no port"):
+        cluster.supervisor.start()
+    assert printed()[-1] == f"node 1 | Killing the node, because it has not shut down within {waited_s} s"
 
 
 def test_routine_lines_are_printed_only_between_the_start_and_the_stop(machine, printed):

@@ -74,6 +74,46 @@ def test_a_process_that_does_not_exit_is_named_and_keeps_its_record(machine, sig
     assert states() == ["stopped", "running"]
 
 
+@pytest.mark.parametrize("had_died", [False, True])
+def test_a_node_that_the_supervisor_kills_makes_the_stop_fail(machine, signals, had_died):
+    recorder, (_, second) = supervise(machine, signals)
+    if had_died:
+        machine.kill(second)
+
+    def record_the_kill():
+        signals.on_step = lambda: None
+        recorder.note_end(1, None)
+        recorder.note_own_end("killed")
+        recorder.__exit__()
+
+    signals.on_step = record_the_kill
+    if had_died:
+        assert stop_cluster(read_clusters()[0], kill=False) == [1]
+    else:
+        with pytest.raises(StopError, match=r"not cleanly:\n  node 2: killed$"):
+            stop_cluster(read_clusters()[0], kill=False)
+    assert list(records_directory().iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    ("limit", "took_s", "kill", "is_warned"),
+    [
+        ({}, 27, False, False),
+        ({}, 36, False, True),
+        ({}, 36, True, False),
+        ({"stop_timeout_s": 600}, 81, False, False),
+    ],
+)
+def test_a_stop_warns_if_an_earlier_supervisor_may_have_killed_a_node(machine, signals, limit, took_s, kill, is_warned):
+    recorder, (slow, _) = supervise(machine, signals)
+    recorder.update(**limit)
+    signals.stuck.add(slow)
+    signals.on_step = lambda: signals.now_s >= took_s and machine.kill(slow)
+    warnings = []
+    assert stop_cluster(read_clusters()[0], kill=kill, warn=warnings.append) == [1, 2]
+    assert ["waits only 30 s" in warning for warning in warnings] == [True] * is_warned
+
+
 @both_ways
 def test_a_child_is_signalled_only_after_its_supervisor_has_confirmed(machine, signals, kill):
     recorder, children = supervise(machine, signals)
