@@ -60,7 +60,8 @@ def describe_repetition(
     elif config.int(CONTROL_PORT) >= 0 and config.origin(CONTROL_PORT) != "environment":
         control_port = config.int(CONTROL_PORT)  # a saved profile or properties file does not open it again
 
-    services, prefixes = ["--restart"] if given["restart"] else [], []
+    services = ["--restart"] if given["restart"] else []
+    prefixes: list[str] = []
     if given["registry_at"] is not None:
         services += filter(None, ("--registry", given["registry_at"]))
         prefixes += _REGISTRY_PREFIXES

@@ -114,6 +114,28 @@ def test_the_registry_that_a_seed_has_implied_returns_without_the_seed(up):
     assert advice_for(up).endswith("/data' --registry`.")
 
 
+@pytest.mark.parametrize(
+    ("variables", "needs_directory"),
+    [
+        ({"KAFKA_SSL_TRUSTSTORE_LOCATION": "node.properties"}, True),
+        ({"KAFKA_SSL_TRUSTSTORE_LOCATION": "/trust.pem"}, False),
+        ({"KAFKA_CONFIG_PROVIDERS": "file", "KAFKA_BROKER_RACK": "${file:node.properties:node.id}"}, True),
+        ({"KAFKA_OPTS": "-Xmx1g -Dfile=node.properties"}, True),
+        ({"KAFKA_OPTS": "-Xmx1g"}, False),
+        ({"KAFKA_LOG_DIRS": "overridden"}, False),
+    ],
+)
+def test_the_command_changes_the_directory_only_for_a_relative_path(up, variables, needs_directory):
+    start(up, "--data data --port 7001", variables)
+    assert (f"`(cd {shlex.quote(os.getcwd())} && " in advice_for(up)) == needs_directory
+
+
+def test_a_control_port_from_set_is_named_because_the_directory_does_not_keep_it(up):
+    start(up, "--data data --port 7001 --set blumfeld.control.port=7400")
+    assert advice_for(up).endswith(": --set blumfeld.control.port.")
+    assert "--control-port" not in advice_for(up)
+
+
 def test_a_ready_file_whose_directory_was_removed_is_omitted(up):
     os.mkdir("temp")
     start(up, "--data data --port 7001 --ready-file temp/ready.json")
