@@ -569,6 +569,7 @@ def _run_cluster(
         if data is None:
             plan.save(plan_file)
         restart_command = command_for_children(recorder.record if recorder else None, data, plan.nodes[0].port)
+        has_issuer = services.security is not None and "OAUTHBEARER" in services.security.mechanisms
         supervisor = Supervisor(
             plan,
             plan_file,
@@ -577,7 +578,7 @@ def _run_cluster(
             restart_command=None if restart else restart_command,
             is_inspected=services.is_inspected,
             recorder=recorder,
-            has_services=services.registry is not None or services.console is not None,
+            has_services=has_issuer or services.registry is not None or services.console is not None,
         )
         if stop_with_stdin:
             supervisor.stop_with_stdin()
@@ -601,7 +602,7 @@ def _run_cluster(
             if ready.control:
                 from blumfeld.launch.cluster_control.port import ClusterPort
 
-                control_port = ClusterPort(supervisor.brokers, ready.control.values())
+                control_port = ClusterPort(supervisor.brokers, ready.control.values(), rejoins=supervisor.rejoins)
                 supervisor.attach_restarted = control_port.attach_restarted
                 ready = replace(ready, cluster_control=control_port.url)
             ready = asyncio.run(services.start(ready, supervisor.is_stopping, supervisor.ready_files))

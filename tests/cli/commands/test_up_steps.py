@@ -113,6 +113,12 @@ def test_a_cluster_stops_normally_although_its_temporary_files_were_removed(up):
     assert not succeed(up, TWO).stderr
 
 
+@pytest.mark.parametrize(("option", "has_issuer"), [("--oauth", True), ("--user alice:secret", False)])
+def test_a_token_issuer_counts_as_a_service_of_the_supervisor(up, option, has_issuer):
+    succeed(up, f"{TWO} {option}")
+    assert up.calls.Supervisor.call_args.kwargs["has_services"] == has_issuer
+
+
 @pytest.mark.parametrize("options", ["", "--console", "--registry", "--console --registry"])
 def test_the_servers_of_a_cluster_are_started_recorded_and_stopped(up, options):
     has_console, has_registry = "--console" in options, "--registry" in options
@@ -139,6 +145,7 @@ def test_the_ready_file_describes_a_cluster_for_as_long_as_it_runs(up, control):
     succeed(up, f"{TWO} --ready-file ready")
     assert (os.path.exists("ready"), port.shut_down.called) == (False, bool(control))
     assert (up.supervisor.attach_restarted is port.attach_restarted) == bool(control)
+    assert not control or up.calls.ClusterPort.call_args.kwargs == {"rejoins": up.supervisor.rejoins}
 
 
 @pytest.mark.parametrize(("outcome", "exit_code"), [(None, 0), (StartFailed("node 2 failed"), 1)])
