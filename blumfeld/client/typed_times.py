@@ -37,15 +37,15 @@ class AvroTime(Temporal):
 
 
 class NumericTime(int):
-    """A date or time that is printed as its stored number, although it has the text form `time`."""
+    """A date or time that is printed as its stored number, although it has a `text_form`."""
 
-    time: Temporal
+    text_form: Temporal
 
     @classmethod
     def of(cls, text: str, stored: int) -> NumericTime:
         """Create the number `stored` with its text form."""
         number = cls(stored)
-        number.time = Temporal.of(text, stored)
+        number.text_form = Temporal.of(text, stored)
         return number
 
 
