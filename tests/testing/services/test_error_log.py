@@ -1,43 +1,19 @@
-"""Lines of output are grouped into error entries while they are read.
-
-The files in `logs/` hold the output of real libraries. Each section begins with `=== name:` and the entries that it
-has: `line` for an error without a stack trace, `trace` for one whose cause is "no cents", and `doubt` for an entry
-that gives only a note.
-"""
+"""Lines of output are grouped into error entries while they are read."""
 
 import json
 import re
-from io import BytesIO
-from pathlib import Path
 
 import pytest
 
 from blumfeld.testing.services.error_log import MAX_ENTRY_CHARS, ErrorScanner
-from blumfeld.testing.services.output import Output
 from blumfeld.testing.services.report import with_entry
+from tests.testing.services.log_samples import CAPTURES, entries_of, kind_of
 
-CAPTURES = {
-    f"{path.stem}-{name}": (kinds.split(), text)
-    for path in sorted((Path(__file__).parent / "logs").glob("*.txt"))
-    for name, kinds, text in re.findall(r"(?ms)^=== (\S+):(.*?)\n(.*?)(?=^=== |\Z)", path.read_text(encoding="utf-8"))
-}
 PYTHON = 'Traceback (most recent call last):\n  File "a.py", line 1, in bill\n    bill()\nKeyError: 7'
 JAVA = "org.example.Rejected: 7\n\tat org.example.A.bill(A.java:1)"
 NODE = "Error: 7\n    at bill (/srv/a.js:1:2)"
 GO = "goroutine 1 [running]:\nmain.bill()\n\t/srv/a.go:1 +0x1d\nmain.main()\n\t/srv/a.go:2 +0x1d"
 TRACES = pytest.mark.parametrize("trace", [PYTHON, JAVA, NODE, GO], ids=["python", "java", "node", "go"])
-
-
-def entries_of(text):
-    entries = []
-    Output(on_error=entries.append).read_from(BytesIO(text.encode()))
-    return entries
-
-
-def kind_of(entry):
-    if entry.has_trace:
-        return "trace"
-    return "line" if entry.has_level else "doubt"
 
 
 def texts_of(*lines):
@@ -90,7 +66,10 @@ def test_patterns_match_frames_and_messages(encode):
 def test_an_object_that_is_not_closed_hides_no_error(rest):
     entries = entries_of(f"{{\n  level: 'error',\n  message: 'cannot bill',\n{rest}\n{PYTHON}\nERROR other")
     assert "cannot bill" in entries[0].text
-    assert list(map(kind_of, entries))[-2:] == ["trace", "line"]
+    assert [(kind_of(each), each.text[-11:]) for each in entries[-2:]] == [
+        ("trace", "KeyError: 7"),
+        ("line", "ERROR other"),
+    ]
 
 
 @pytest.mark.parametrize("indent", [0, 2])
@@ -107,6 +86,7 @@ def test_an_object_is_a_detail_of_the_line_before_it_or_around_it():
     members = '{\n  "level": "error",\n  "msg": "disk full"\n}'
     assert texts_of(f"INFO received {members}") == []
     assert texts_of("ERROR cannot bill", "order: {\n  id: 7\n}") == ["ERROR cannot bill\norder: {\n  id: 7\n}"]
+    assert texts_of("ERROR: {", 'ERROR: "tea" is missing') == ["ERROR: {", 'ERROR: "tea" is missing']
     assert texts_of("billing: {", "billing: ERROR: cannot bill") == ["billing: ERROR: cannot bill"]
 
 

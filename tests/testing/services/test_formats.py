@@ -10,8 +10,7 @@ import pytest
 from blumfeld.testing.services import error_log, stack_traces
 from blumfeld.testing.services.error_log import ErrorScanner
 from tests.testing.services.fakes import fake_world, outcome
-from tests.testing.services.test_error_log import CAPTURES, entries_of, kind_of
-from tests.testing.services.test_log_level import HEADERS, TIME
+from tests.testing.services.log_samples import CAPTURES, HEADERS, TIME, entries_of, kind_of
 
 JSON_LEVEL = r'"level": ?"(error|fatal)"'
 DOUBTFUL = [  # an entry, the level in it, a harmless replacement of that level, and the pattern
