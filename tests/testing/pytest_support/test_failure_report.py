@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import socket
 import ssl
-from contextlib import closing, suppress
+from contextlib import closing, redirect_stdout, suppress
+from types import SimpleNamespace
 
 import pytest
 from kafka import KafkaConsumer, OffsetAndMetadata, TopicPartition
 
-from blumfeld.testing import Cluster, Kafka
+from blumfeld.testing import Cluster, Kafka, plugin
 from blumfeld.testing.failure_report import MAX_TOPICS, describe
 
 
@@ -91,3 +92,14 @@ def test_report_says_that_a_restart_lost_the_request_log() -> None:
     with Cluster(requests=True) as cluster:
         cluster.broker.restart()
         assert describe(cluster.kafka, cluster).endswith("\nrequests from before broker 1 restarted are missing")
+
+
+@pytest.mark.parametrize(
+    ("encoding", "expected"), [("utf-8", "é → 1\n上"), ("cp1252", "é -> 1\n\\u4e0a"), ("ascii", "\\xe9 -> 1\n\\u4e0a")]
+)
+def test_a_report_keeps_its_lines_in_any_encoding(encoding, expected):
+    text = "é → 1\n上"
+    report = SimpleNamespace(sections=[(plugin.STATE_SECTION, text), ("Captured stdout call", text)])
+    with redirect_stdout(SimpleNamespace(encoding=encoding)):
+        next(plugin.pytest_terminal_summary(SimpleNamespace(stats={"failed": [report], "warnings": [object()]})))
+    assert [shown for _, shown in report.sections] == [expected, text]
