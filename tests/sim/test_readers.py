@@ -12,6 +12,7 @@ from random import Random
 import pytest
 
 from blumfeld.cli.kafka_tools import console_consumer
+from blumfeld.cli.records.record_writer import RecordWriter
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumer
 from blumfeld.client.consumer.cursor import Cursor
@@ -447,7 +448,7 @@ async def test_the_console_consumer_continues_where_kafkas_does(world: World, mo
     topic = await new_topic(world)
     unset = dict.fromkeys(("isolation_level", "group", "partition", "offset", "from_beginning"))
     parsed = Namespace(topic=TOPIC, client_properties={}, **unset | options)
-    async with aclosing(console_consumer._records(topic.client, parsed)) as records:
+    async with aclosing(console_consumer._records(topic.client, parsed, RecordWriter(), lambda: 0)) as records:
 
         async def read_to_end() -> int:
             """Let the tool fetch, then write. Return the first offset that it prints."""

@@ -1,6 +1,7 @@
-"""`consume --group` and `kafka-console-consumer` behind a reader that is slow, pauses or closes, and with signals.
+"""`consume --group` and `kafka-console-consumer` behind a reader that is slow, pauses or closes.
 
-Each run continues where the group has committed. Its output and its commits are compared with the log.
+Signals, rebalances and outages occur meanwhile. Each run continues where the group has committed. Its output and its
+commits are compared with the log.
 """
 
 from __future__ import annotations
@@ -11,25 +12,29 @@ import select
 import sys
 from argparse import Namespace
 from collections import Counter
-from contextlib import suppress
 from random import Random
 
 import pytest
 
 from blumfeld.cli.kafka_tools import console_consumer
+from blumfeld.cli.records import group_member
 from blumfeld.cli.records.record_output import RecordPrinter
 from blumfeld.cli.records.record_reading import print_in_group
 from blumfeld.cli.records.record_selection import RecordSelector
 from blumfeld.cli.records.record_writer import RecordWriter
 from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.consumer.assignors import COOPERATIVE_STICKY, RANGE
+from blumfeld.client.consumer.classic_membership import ClassicMembership
 from blumfeld.client.consumer.consumer import EARLIEST
 from blumfeld.client.consumer.group_consumer import GroupConsumer
+from blumfeld.client.errors import NoBroker
 from blumfeld.client.groups import Groups
 from blumfeld.client.producing import Message, Producer
 from blumfeld.testing.simulation import World, simulated
 from tests.sim.readers.model import TOPIC
-from tests.sim.readers.pipe import Pipe
+from tests.sim.readers.pipe import KINDS, Pipe
 from tests.sim.readers.readers import consume_options
+from tests.sim.universe.memberships import ConsumerMembership
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="needs POSIX pipes")
 
@@ -41,17 +46,24 @@ FAST, SLOW = (1 << 16, 0.01), (4096, 0.2)
 """The bytes that a reader takes at a time, and its interval in seconds."""
 NEVER_CUT = 1 << 16 if sys.platform == "linux" else 512
 """The size of the longest line that a stop always finishes."""
+TOOLS = ["consume", pytest.param("kafka-console-consumer", marks=pytest.mark.slow)]
+TIMEOUT_S = 10
+REPEATS = "may receive the last printed records again"
 
 
 class Model:
     """A topic of two partitions, and the offsets up to which its records have been written."""
 
-    def __init__(self, world: World, monkeypatch, tool: str) -> None:
-        self.world, self.monkeypatch, self.tool = world, monkeypatch, tool
+    def __init__(self, world: World, monkeypatch, tool: str, kind: str = "pipe") -> None:
+        self.world, self.monkeypatch, self.tool, self.kind = world, monkeypatch, tool, kind
         self.random = Random(world.universe.seed)
         self.client = ClusterClient(world.universe.host("writer").env(), world.bootstrap_servers)
         self.logs: list[list[bytes]] = [[] for _ in LETTERS]
         monkeypatch.setattr("blumfeld.cli.records.record_selection.is_registry_disabled", lambda: True)
+
+    @property
+    def values(self) -> list[bytes]:
+        return [value for log in self.logs for value in log]
 
     async def produce(self, sizes: list[int]) -> None:
         """Append records with these sizes, and enough short ones to fill the pipe twice."""
@@ -69,16 +81,23 @@ class Model:
         offsets = await Groups(self.client).committed(GROUP)
         return [offsets.get((TOPIC, index), 0) for index in range(len(LETTERS))]
 
-    async def start(self) -> Run:
-        return Run(self, await self.committed())
+    async def start(self, **options) -> Run:
+        return Run(self, await self.committed(), options)
+
+
+async def new_model(world: World, monkeypatch, tool: str, kind: str = "pipe") -> Model:
+    model = Model(world, monkeypatch, tool, kind)
+    await model.client.create_topic(TOPIC, len(LETTERS), 1, {"retention.ms": "-1"})
+    return model
 
 
 class Run:
     """One run of the command, on a host of its own."""
 
-    def __init__(self, model: Model, start: list[int]) -> None:
-        self.model, self.start = model, start
-        self.pipe = Pipe(model.monkeypatch)
+    def __init__(self, model: Model, start: list[int], options: dict) -> None:
+        self.model, self.start, self._options = model, start, options
+        self.error: NoBroker | None = None
+        self.pipe = Pipe(model.monkeypatch, model.kind)
         model.monkeypatch.setattr(sys, "stdout", io.TextIOWrapper(self.pipe, "utf-8"))
         self.writer = RecordWriter()
         self._host = model.world.universe.host(f"reader-{len(model.world.universe.hosts)}")
@@ -86,10 +105,10 @@ class Run:
         self._reader: asyncio.Task | None = None
 
     async def _main(self) -> None:
-        cluster = ClusterClient(self._host.env(), self.model.world.bootstrap_servers)
-        with suppress(asyncio.CancelledError, BrokenPipeError):
+        cluster = ClusterClient(self._host.env(), self.model.world.bootstrap_servers, timeout_s=TIMEOUT_S)
+        try:
             if self.model.tool == "consume":
-                options = consume_options(group=GROUP, from_start=True)
+                options = consume_options(group=GROUP, from_start=True, **self._options)
                 printer = RecordPrinter(options, RecordSelector(cluster, options), self.writer)
                 await print_in_group(cluster, options, GROUP, printer)
             else:
@@ -97,6 +116,14 @@ class Run:
                 given = {"from_beginning": True, "max_messages": -1, "timeout_ms": -1, "client_properties": {}}
                 options = Namespace(topic=TOPIC, group=GROUP, **unset | given)
                 await console_consumer._print(cluster, options, console_consumer._FORMATTER_DEFAULTS, self.writer)
+        except (asyncio.CancelledError, BrokenPipeError):
+            pass
+        except NoBroker as error:
+            self.error = error
+
+    @property
+    def lines(self) -> list[bytes]:
+        return bytes(self.pipe.accepted).split(b"\n")[:-1]
 
     def read(self, speed: tuple[int, float] | None) -> None:
         """Let the reader take the output at this speed, or pause it."""
@@ -110,7 +137,15 @@ class Run:
         self.pipe.after_write = lambda: len(self.pipe.accepted) >= size and reached.set()
         await reached.wait()
 
+    async def pause_inside_long_record(self) -> None:
+        self.read(FAST)
+        while len(self.position()[1]) <= 70_000:  # inside none of the shorter records
+            await self.reach(len(self.pipe.accepted) + 1)
+        self.read(None)
+        await asyncio.sleep(1)
+
     async def stop(self) -> None:
+        assert not self._running.task.done(), "the command has ended by itself"
         self._running.task.cancel()
         await self.end()
 
@@ -175,22 +210,18 @@ async def signal_at_a_full_pipe(model: Model) -> None:
 async def signal_inside_a_long_record(model: Model, *, resumes: bool) -> None:
     await model.produce([300_000])
     run = await model.start()
-    run.read(FAST)
-    while len(run.position()[1]) <= 70_000:  # inside neither of the shorter records
-        await run.reach(len(run.pipe.accepted) + 1)
-    run.read(None)
-    await asyncio.sleep(1)
+    await run.pause_inside_long_record()
     if resumes:
         asyncio.get_running_loop().call_later(2.5, run.read, FAST)
     await run.stop()
     assert await run.check_stop(is_read=resumes) != resumes
 
 
-async def signal_inside_a_record_that_fits_the_pipe(model: Model) -> None:
+async def signal_at_a_record_that_fits_the_pipe(model: Model) -> None:
     await model.produce([model.random.randint(10_000, 60_000) for _ in range(8)])
     run = await model.start()
     run.read(SLOW)
-    while not run.position()[1]:
+    while not run.position()[1] and max(map(len, run.lines), default=0) < 10_000:
         await asyncio.sleep(0.2)
     run.read(None)
     await asyncio.sleep(1)
@@ -206,7 +237,8 @@ async def signal_to_the_whole_pipeline(model: Model) -> None:
     before = await model.committed()
     asyncio.get_running_loop().call_later(model.random.uniform(0, 1.9), run.pipe.close_reader)
     await run.stop()
-    assert (model.tool, sys.platform) != ("consume", "linux") or await model.committed() == before
+    sees_unread_records = (model.tool, sys.platform) == ("consume", "linux") and model.kind != "socket"
+    assert not sees_unread_records or await model.committed() == before
     run.pipe.close()
 
 
@@ -235,13 +267,19 @@ async def read_to_the_end(model: Model) -> None:
     await run.check_stop(is_read=True)
 
 
-@pytest.mark.parametrize("tool", ["consume", pytest.param("kafka-console-consumer", marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    ("tool", "kind"),
+    [
+        ("consume", "pipe"),
+        *(pytest.param("consume", kind, marks=pytest.mark.slow) for kind in KINDS[1:]),
+        pytest.param("kafka-console-consumer", "pipe", marks=pytest.mark.slow),
+    ],
+)
 @simulated(brokers=1, config=CONFIG, seeds=2)
-async def test_each_record_is_written_once_and_whole(world: World, monkeypatch, tool: str) -> None:
-    model = Model(world, monkeypatch, tool)
-    await model.client.create_topic(TOPIC, len(LETTERS), 1, {"retention.ms": "-1"})
+async def test_each_record_is_written_once_and_whole(world: World, monkeypatch, tool: str, kind: str) -> None:
+    model = await new_model(world, monkeypatch, tool, kind)
     await read_to_the_end(model)
-    await signal_inside_a_record_that_fits_the_pipe(model)
+    await signal_at_a_record_that_fits_the_pipe(model)
     steps = [
         (signal_at_any_moment, {}),
         (signal_at_a_full_pipe, {}),
@@ -269,27 +307,194 @@ async def test_a_stop_warns_in_time_if_the_coordinator_hangs(world: World, monke
     world.brokers[1].host.pause()
     await run.stop()
     assert run.writer.is_cut == (size > select.PIPE_BUF)
-    assert "may receive the last printed records again" in capsys.readouterr().err
+    assert REPEATS in capsys.readouterr().err
     run.pipe.close()
 
 
-@pytest.mark.parametrize("tool", ["consume", pytest.param("kafka-console-consumer", marks=pytest.mark.slow)])
-@simulated(brokers=1, config=CONFIG)
-async def test_a_member_outlasts_a_long_pause_and_a_rebalance_waits(world: World, monkeypatch, tool: str) -> None:
-    model = Model(world, monkeypatch, tool)
-    await model.client.create_topic(TOPIC, len(LETTERS), 1, {"retention.ms": "-1"})
-    await model.produce([])
+class Colleague:
+    """Another member of the group, which commits what it receives."""
+
+    def __init__(self, model: Model, protocol: str = "eager", rebalance_timeout_ms: int = 300_000) -> None:
+        self.values: list[bytes] = []
+        if protocol == "consumer":
+            membership = ConsumerMembership(model.client, GROUP, TOPIC, rebalance_timeout_ms=rebalance_timeout_ms)
+        else:
+            assignors = [RANGE if protocol == "eager" else COOPERATIVE_STICKY]
+            membership = ClassicMembership(
+                model.client, GROUP, [TOPIC], assignors=assignors, rebalance_timeout_ms=rebalance_timeout_ms
+            )
+        self.consumer = GroupConsumer(model.client, GROUP, [TOPIC], membership=membership, reset=EARLIEST)
+
+    async def read(self, duration_s: float) -> None:
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + duration_s
+        while loop.time() < deadline:
+            if records := await self.consumer.poll(timeout_s=deadline - loop.time()):
+                self.values += [record.value for record in records]
+                await self.consumer.commit()
+
+
+async def blocked_run(world: World, monkeypatch, tool: str, sizes: list[int], kind: str = "pipe", **options) -> Run:
+    """Start a member whose reader takes nothing, and return when its output is full."""
+    model = await new_model(world, monkeypatch, tool, kind)
+    await model.produce(sizes)
+    run = await model.start(**options)
+    await asyncio.sleep(1)
+    assert 0 < len(run.lines) < len(model.values)
+    return run
+
+
+async def stuck_run(world: World, monkeypatch, tool: str) -> Run:
+    """Start a member whose reader pauses inside a record that is larger than the pipe."""
+    model = await new_model(world, monkeypatch, tool)
+    await model.produce([300_000])
     run = await model.start()
+    await run.pause_inside_long_record()
+    return run
+
+
+@pytest.mark.parametrize("tool", TOOLS)
+@simulated(brokers=1, config=CONFIG)
+async def test_a_blocked_member_keeps_its_partitions_while_nobody_joins(world: World, monkeypatch, capsys, tool):
+    run = await blocked_run(world, monkeypatch, tool, [])
+    await asyncio.sleep(320)
+    run.read(FAST)
+    await asyncio.sleep(1)
+    await run.stop()
+    await run.check_stop(is_read=True)
+    assert len(run.lines) == len(run.model.values)
+    assert "Warning" not in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("tool", "kind", "protocol"),
+    [
+        *(("consume", kind, "eager") for kind in KINDS),
+        ("consume", "pipe", "cooperative"),
+        ("consume", "pipe", "consumer"),
+        ("kafka-console-consumer", "pipe", "eager"),
+    ],
+)
+@simulated(brokers=1, config=CONFIG)
+async def test_a_blocked_member_gives_way_and_no_record_is_repeated(
+    world: World, monkeypatch, capsys, tool, kind, protocol
+):
+    long_records = [NEVER_CUT // 6] * 60 + [NEVER_CUT - 1] * 3
+    run = await blocked_run(world, monkeypatch, tool, long_records, kind)
+    colleague = Colleague(run.model, protocol)
+    async with colleague.consumer:
+        await colleague.read(15)
+        assert len(colleague.consumer.owned) == 1
+        await run.model.produce(long_records)
+        run.read(SLOW)
+        await colleague.read(2)
+    await asyncio.sleep(5)  # the member gives way again, because its colleague has left
+    run.read(FAST)
     await asyncio.sleep(5)
-    seen = Counter()
-    async with GroupConsumer(model.client, GROUP, [TOPIC], reset=EARLIEST) as other:
-        assert await other.poll(timeout_s=320) == []
-        assert not other.owned
+    await run.stop()
+    assert colleague.values
+    assert Counter(run.lines + colleague.values) == Counter(run.model.values)
+    assert "Warning" not in capsys.readouterr().err
+    run.pipe.close()
+
+
+@pytest.mark.parametrize("options", [{"follow": False}, {"count": 400}])
+@simulated(brokers=1, config=CONFIG)
+async def test_a_member_that_gave_way_still_reads_to_its_end(world: World, monkeypatch, options):
+    run = await blocked_run(world, monkeypatch, "consume", [], **options)
+    async with GroupConsumer(run.model.client, GROUP, ["other"]) as other:
+        await other.poll(timeout_s=5)
+        assert await run.model.committed() == run.position()[0]
         run.read(FAST)
-        for _ in range(20):
-            seen.update(record.partition for record in await other.poll())
-        assert len(other.owned) == 1
+        await run.end()
+    assert len(run.lines) == 400
+    await run.check_stop(is_read=True)
+
+
+@pytest.mark.parametrize("tool", TOOLS)
+@pytest.mark.parametrize("ending", ["reader", "signal"])
+@simulated(brokers=1, config=CONFIG)
+async def test_a_rebalance_waits_for_the_rest_of_a_record(world: World, monkeypatch, capsys, tool, ending):
+    run = await stuck_run(world, monkeypatch, tool)
+    colleague = Colleague(run.model)
+    async with colleague.consumer:
+        await colleague.read(30)
+        assert not colleague.consumer.owned
+        if ending == "reader":
+            run.read(FAST)
+            await colleague.read(10)
         await run.stop()
-    written, _ = run.position()
-    assert [offset + seen[index] for index, offset in enumerate(written)] == [len(log) for log in model.logs]
+        await colleague.read(10)
+    assert run.writer.is_cut == (ending == "signal")
+    assert Counter(run.lines + colleague.values) == Counter(run.model.values)
+    assert "Warning" not in capsys.readouterr().err
+    run.pipe.close()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("tool", TOOLS)
+@pytest.mark.parametrize(
+    ("protocol", "timeout_ms", "shares_pipe"),
+    [("eager", 300_000, False), ("cooperative", 2**31 - 1, True), ("consumer", 300_000, False)],
+)
+@simulated(brokers=1, config=CONFIG)
+async def test_a_member_that_is_stuck_inside_a_record_is_removed_and_warns(
+    world: World, monkeypatch, capsys, tool, protocol, timeout_ms, shares_pipe
+):
+    monkeypatch.setattr(group_member, "_shares_output_with_errors", lambda: shares_pipe)
+    run = await stuck_run(world, monkeypatch, tool)
+    colleague = Colleague(run.model, protocol, timeout_ms)
+    async with colleague.consumer:
+        await colleague.read(295)
+        assert (colleague.values, capsys.readouterr().err) == ([], "")
+        await colleague.read(25)
+        assert len(colleague.consumer.owned) == 2
+        warnings_while_stuck = capsys.readouterr().err.count(REPEATS)
+        run.read(FAST)
+        await colleague.read(15)
+        assert len(colleague.consumer.owned) == 1
+        await run.stop()
+    assert (warnings_while_stuck, capsys.readouterr().err.count(REPEATS)) == ((0, 1) if shares_pipe else (1, 0))
+    assert set(run.lines + colleague.values) == set(run.model.values)
+    run.pipe.close()
+
+
+@pytest.mark.parametrize(
+    ("tool", "options"), [("consume", {}), ("consume", {"count": 5000}), ("kafka-console-consumer", {})]
+)
+@simulated(brokers=1, config=CONFIG)
+async def test_a_following_member_waits_if_a_commit_falls_into_an_outage(world: World, monkeypatch, tool, options):
+    run = await blocked_run(world, monkeypatch, tool, [1] * 200, **options)
+    world.brokers[1].kill()
+    run.read(SLOW)
+    await asyncio.sleep(3 * TIMEOUT_S)
+    world.brokers[1].start()
+    run.read(FAST)
+    await asyncio.sleep(10)
+    assert len(run.lines) == len(run.model.values)
+    await run.stop()
+    await run.check_stop(is_read=True)
+
+
+@pytest.mark.parametrize("event", ["kill", "pause"])
+@simulated(brokers=1, config=CONFIG)
+async def test_a_signal_ends_a_commit_that_waits(world: World, monkeypatch, capsys, event):
+    run = await blocked_run(world, monkeypatch, "consume", [])
+    getattr(world.brokers[1].host, event)()
+    run.read(FAST)
+    await asyncio.sleep(3 * TIMEOUT_S)
+    await run.stop()
+    assert capsys.readouterr().err.count(REPEATS) == 1
+    run.pipe.close()
+
+
+@pytest.mark.parametrize("options", [{"follow": False}, {"count": 400}])
+@simulated(brokers=1, config=CONFIG)
+async def test_a_read_with_an_end_fails_if_its_commit_falls_into_an_outage(world: World, monkeypatch, options):
+    run = await blocked_run(world, monkeypatch, "consume", [], **options)
+    world.brokers[1].kill()
+    run.read(FAST)
+    await asyncio.sleep(3 * TIMEOUT_S)
+    await run.end()
+    assert isinstance(run.error, NoBroker)
     run.pipe.close()

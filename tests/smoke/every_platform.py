@@ -100,6 +100,14 @@ def test_the_fixture_example_of_the_readme(kafka, tmp_path, monkeypatch):
     names["test_an_order_is_served"](kafka)
 
 
+def test_a_pipe_from_consume_to_produce_changes_no_value(kafka):
+    kafka.produce("original", "Müller 5 € 上海")
+    servers = ("-b", kafka.bootstrap_servers)
+    printed = run("consume", "original", "--from-start", *servers, encoding="utf-8")
+    run("produce", "copy", *servers, input=printed, encoding="utf-8")
+    assert values(kafka, "copy") == values(kafka, "original")
+
+
 def test_the_commands_of_the_readme_and_the_console(tmp_path):
     (tmp_path / "lines").write_bytes(b"from a file\n")
     with up(tmp_path, "--console", "0", "--data", str(tmp_path / "données")) as ready:

@@ -111,7 +111,7 @@ class RecordPrinter:
         self._options = options
         self.selector = selector
         self.writer = writer or RecordWriter()
-        self._encoder = OutputEncoder(sys.stdout)
+        self._encoder = OutputEncoder(sys.stdout, keeps_newlines=options.delimiter not in (None, LINE_END))
         self._is_terminal = sys.stdout.isatty()
         self._marks_parts = self._is_terminal and not (options.raw or options.as_json or options.template)
         self._cell = printable if self._is_terminal else str

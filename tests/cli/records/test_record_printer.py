@@ -7,11 +7,14 @@ import json
 import sys
 from dataclasses import MISSING, fields
 from itertools import product
+from types import SimpleNamespace
 
 import click
 import pytest
 
+from blumfeld.cli.records import record_writer
 from blumfeld.cli.records.consume_options import ConsumeOptions
+from blumfeld.cli.records.output_sinks import Sink
 from blumfeld.cli.records.record_output import RecordPrinter, parse_template
 from blumfeld.cli.records.record_selection import RecordSelector
 from blumfeld.client.consumer.consumer import Consumed
@@ -48,6 +51,28 @@ def printer_with(monkeypatch):
 
     monkeypatch.setattr("blumfeld.cli.records.record_selection.is_registry_disabled", lambda: True)
     return create
+
+
+@pytest.mark.parametrize(
+    ("variables", "options", "expected"),
+    [
+        ({}, {}, "é上\r\nb\r\n".encode()),
+        ({}, {"delimiter": b"\0"}, "é上\nb\0".encode()),
+        ({}, {"as_json": True}, b'"\\u00e9\\u4e0a\\nb", "headers": {}}\r\n'),
+        ({"PYTHONIOENCODING": ":replace"}, {}, "é上\r\nb\r\n".encode()),
+        ({"PYTHONIOENCODING": "cp1252"}, {}, b"\xe9\\u4e0a\r\nb\r\n"),
+        ({"PYTHONUTF8": "0"}, {}, b"\xe9\\u4e0a\r\nb\r\n"),
+    ],
+)
+async def test_a_pipe_on_windows_gets_utf_8_unless_an_encoding_is_chosen(
+    printer_with, monkeypatch, variables, options, expected
+):
+    monkeypatch.setattr(record_writer, "os", SimpleNamespace(linesep="\r\n", environ=variables))
+    monkeypatch.setattr(record_writer, "sys", SimpleNamespace(platform="win32"))
+    printer, output = printer_with("cp1252", **options)
+    printer.writer = record_writer.RecordWriter(Sink(output))
+    await printer.show_all(with_values("é上\nb".encode()))
+    assert b"".join(output.writes).endswith(expected)
 
 
 def with_values(*values):

@@ -18,7 +18,7 @@ import pytest
 from blumfeld.cli.common import repeated_signals
 from blumfeld.cli.records import record_writer
 from blumfeld.cli.records.output_sinks import Sink, sink_for
-from blumfeld.cli.records.record_writer import OutputEncoder, RecordWriter, WriteFailed
+from blumfeld.cli.records.record_writer import GaveWay, OutputEncoder, RecordWriter, WriteFailed
 from blumfeld.env.printable import EscapingStream
 
 TEXTS = ("", "tea\n", "é😀\u202e\x1b[0m\r\x00", "\udcff")
@@ -113,6 +113,24 @@ async def test_a_stop_waits_for_the_record_that_a_terminal_is_taking(monkeypatch
     expected = (3, False, b"ab") if resumes else (2, True, b"a")
     assert (writer.written, writer.is_cut, terminal.getvalue()) == expected
     terminal.resume.set()
+
+
+async def test_a_thread_gives_way_after_the_record_that_it_is_writing():
+    terminal = PausedTerminal()
+    writer = RecordWriter(sink_for(terminal))
+    writing = asyncio.create_task(writer.write([b"a", b"b", b"c"]))
+    await asyncio.to_thread(terminal.is_blocked.wait)
+    writer.give_way(True)
+    for _ in range(5):  # the writer receives the request
+        await asyncio.sleep(0)
+    terminal.resume.set()
+    with pytest.raises(GaveWay):
+        await writing
+    with pytest.raises(GaveWay):
+        await writer.write([b"d"])
+    writer.give_way(False)
+    await writer.write([b"e"])
+    assert (writer.written, writer.is_cut, writer.cancelled_at, terminal.getvalue()) == (3, False, None, b"abe")
 
 
 def test_a_signal_that_is_repeated_at_once_counts_once(monkeypatch) -> None:

@@ -134,7 +134,7 @@ def test_a_reassignment_is_a_jump_if_it_repeats_records_or_may_skip_some(broker,
     assert (member.run(story), member.jumps) == (list(range(start, END)), [(Cause.REJOINED, 2, start)] * is_jump)
 
 
-@pytest.mark.parametrize(("interval_s", "timeout_ms"), [(300, 300_000), (1.5, 1500), (None, 2**31 - 1)])
+@pytest.mark.parametrize(("interval_s", "timeout_ms"), [(300, 300_000), (1.5, 1500), (None, 300_000)])
 def test_a_rebalance_waits_for_a_member_as_long_as_its_poll_interval(monkeypatch, interval_s, timeout_ms):
     given = {}
     monkeypatch.setattr(classic_membership, "ClassicMembership", lambda *_, **options: given.update(options))

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import io
 import re
 from collections.abc import Sequence
 from dataclasses import fields
-from types import SimpleNamespace
 
 from blumfeld.cli.records import record_reading
 from blumfeld.cli.records.consume_options import ConsumeOptions
+from blumfeld.cli.records.output_sinks import Sink
+from blumfeld.cli.records.record_writer import RecordWriter
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.testing.simulation import World
@@ -42,7 +44,7 @@ class Consume:
     def __init__(self, world: World, monkeypatch, **options: object) -> None:
         self.output: list[Read | Notice] = []
         self.printed = 0
-        self.writer = SimpleNamespace(is_closed=False, cancelled_at=None)
+        self.writer = RecordWriter(Sink(io.BytesIO()))
         self.host = world.universe.host(f"reader-{len(world.universe.hosts)}")
         self._options = consume_options(**options)
         self._servers = world.bootstrap_servers
