@@ -15,8 +15,6 @@ if TYPE_CHECKING:
 
 _EXAMPLES: Final = {"date": "2026-03-01", "timestamp": "2026-03-01T09:00:00", "time": "09:00:00"}
 _EQUALITY: Final = ("=", "!=")
-_SEPARATOR: Final = slice(10, 11)
-"""The position of the character between the date and the time of day."""
 _CLOCK_START: Final = re.compile(r"[0-9]{1,2}(?::[0-9]{2}|[ap]m$)", re.IGNORECASE)
 
 
@@ -51,26 +49,26 @@ def about_typed_time(field: str, operator: str, operand: TimeOperand, text: str)
 
 def about_plain_text(field: str, operator: str, operand: TimeOperand, text: str) -> str:
     """Return the warning about two timestamps that can only be compared as text, or an empty string."""
-    if not (operand.has_clock and starts_like_timestamp(text)) or text == operand.text:
+    if not (operand.has_clock and starts_like_timestamp(text)):
         return ""
     actual, wanted = parse_moment(text), operand.moment
     is_ordered = operator not in _EQUALITY
-    has_same_separator = text[_SEPARATOR] == operand.text[_SEPARATOR]
-    if actual is None:  # such as a log line, which can be ordered well by its start
-        if has_same_separator or not is_ordered:
+    if actual and wanted:
+        if actual.has_zone == wanted.has_zone:
             return ""
-        cause = f"{field} has a timestamp in an unknown format. Spell the operand as the field does"
-    elif wanted is None:
-        if is_ordered and has_same_separator and operand.is_prefix_for(actual):
-            return ""
+        if actual.has_zone:
+            cause = f"it has no time zone and {field} has one. Add Z or an offset such as +01:00"
+        else:
+            cause = f"it has a time zone and {field} has none. Remove the zone"
+    elif is_ordered and operand.is_spelled_like(text):
+        return ""
+    elif actual:
         example = _EXAMPLES["timestamp"] + ("Z" if actual.has_zone else "")
         cause = f"it is not a whole timestamp. Use a form such as {example}"
-    elif actual.has_zone == wanted.has_zone:
-        return ""
-    elif actual.has_zone:
-        cause = f"it has no time zone and {field} has one. Add Z or an offset such as +01:00"
+    elif is_ordered or wanted:
+        cause = f"{field} has a timestamp in an unknown format. Spell the operand as the field does"
     else:
-        cause = f"it has a time zone and {field} has none. Remove the zone"
+        return ""  # a test for the same text, such as a whole log line
     return _as_text(operator, operand, cause)
 
 

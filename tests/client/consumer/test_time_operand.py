@@ -125,6 +125,7 @@ WITH_ZONE = {
     "2026-03-01T10:00+02:00": 0,
     "2026-03-01 09:00Z": 1,
     "2026-02-28T23:00:00-10": 1,
+    "2026-03-01T10:00+01:00[Europe/Paris]": 1,
     "2026-03-01T08:00-0200": 2,
 }
 """Timestamps and their ranks in time."""
@@ -149,14 +150,28 @@ def test_plain_text_is_compared_by_time_only_if_both_sides_have_a_zone_or_neithe
         ("2026-03-01T09:00:00Z", "2026-03-01T10", False),
         ("2026-03-01T09:00:00Z", "2026-03-01 10", True),
         ("2026-03-01T09:00:00Z", "2026-03-01T10:00 CET", True),
-        ("2026-03-01T09:00:00+01:00[Europe/Paris]", "2026-03-01 10:00Z", True),
+        ("2026-03-01T09:00:00[Europe/Paris]", "2026-03-01 10:00", True),
+        ("2026-03-01 10:00:00 +0100 CET", "2026-03-01 09:30:00Z", True),
+        ("2026-03-01 10:00:00 +0100 CET", "2026-03-01 10:30:00 +0100 CET", False),
+        ("2026-03-01 10:00:00 +0100 CET", "2026-03-01 09:30:00 +0000", True),
+        ("2026-03-01T09:00:00Z INFO started", "2026-03-01T10:00:00Z", False),
         ("2026-03-01 09:00:00 INFO started", "2026-03-01 10:00", False),
+        ("2026-03-01 09:00:00 INFO started", "2026-03-01 8:00", True),
         *((value, "2026-03-01 10:00", False) for value in ("2026-03-01", "infinity", "n/a", "9:00")),
     ],
 )
 def test_other_plain_text_keeps_the_order_of_the_text(value, operand, is_warned):
     content = plain(value)
     assert Filter(f'.at>"{operand}"').matches(content) == (value > operand)
+    assert bool(content.warnings) == is_warned
+
+
+@pytest.mark.parametrize(
+    ("operand", "is_warned"), [("2026-03-01T09:00:00Z", True), ("2026-03-01 11:00:00 +0100 CET", False)]
+)
+def test_equality_with_an_unknown_format_causes_a_warning_if_the_operand_is_a_timestamp(operand, is_warned):
+    content = plain("2026-03-01 10:00:00 +0100 CET")
+    assert not Filter(f".at={operand}").matches(content)
     assert bool(content.warnings) == is_warned
 
 

@@ -66,6 +66,7 @@ def test_a_date_causes_a_warning_only_if_it_must_equal_a_timestamp(operator, rec
         (".payload.at = 2026-3-1", [0, 9, 23]),
         (".at!=2026-03-01", [-1, 24]),
         (".at=2026-03", [0, 9, 23, 24]),
+        (".at=2026", [-1, 0, 9, 23, 24]),
         ('.at!="2026-03-01 09"', [-1, 0, 23, 24]),
     ],
 )
@@ -75,7 +76,7 @@ def test_the_advice_finds_the_whole_period(text, hours):
 
 
 @pytest.mark.parametrize("operator", ["=", "!="])
-@pytest.mark.parametrize("operand", ["null", '""', MIDNIGHT_MS, "infinity", "2026-03-01T10:00", "2026-03-01T10:00Z"])
+@pytest.mark.parametrize("operand", ["null", '""', 0, MIDNIGHT_MS, "infinity", "2026-03-01T10:00", "2026-03-01T10:00Z"])
 @pytest.mark.parametrize("record", [ROWS[0], row("2026-03-01T09:00:00Z", "ZonedTimestamp")])
 def test_a_readable_operand_causes_no_warning(operator, operand, record):
     assert not warnings_of(f".at{operator}{operand}", record)
