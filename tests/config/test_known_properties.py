@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import json
-
 import pytest
 from click.testing import CliRunner
 
@@ -41,18 +39,11 @@ def test_the_start_does_not_warn_of_them():
     assert not load(settings=[f"{name}={value}" for name, value in OUTSIDE_THE_TABLE.items()]).warnings
 
 
-@pytest.mark.parametrize(("name", "value"), OUTSIDE_THE_TABLE.items())
-def test_the_config_command_shows_their_values(name, value):
-    def run(*words):
-        return CliRunner().invoke(config_command, [name, *words], catch_exceptions=False)
-
-    shown = SHOWN.get(name, HIDDEN)
-    assert f"Effective value: {shown} (--set)" in run("--set", f"{name}={value}").stdout
-    assert "Effective value: none (default)" in run().stdout
-    assert json.loads(run("--set", f"{name}={value}", "--json").stdout) == [
-        {"name": name, "value": shown, "source": "--set"}
-    ]
-    assert "Omit --list" in run("--list").output
+@pytest.mark.parametrize("name", OUTSIDE_THE_TABLE)
+def test_the_config_command_refuses_them_without_calling_them_unknown(name):
+    result = CliRunner().invoke(config_command, [name], catch_exceptions=False)
+    assert result.exit_code == 1
+    assert f"{name} can be set, but" in result.output
 
 
 @pytest.mark.parametrize(

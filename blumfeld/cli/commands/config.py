@@ -77,7 +77,7 @@ def command(
             "`blumfeld brokers` or `blumfeld describe TOPIC`."
         )
     from blumfeld.config.document import describe_option
-    from blumfeld.config.options import BROKER_OPTIONS, find_option, is_known, redact_value
+    from blumfeld.config.options import BROKER_OPTIONS, is_known
     from blumfeld.config.unsupported import config_warnings
     from blumfeld.config.values import format_value
     from blumfeld.launch.settings.planning import StartOptions
@@ -92,9 +92,11 @@ def command(
             else "use `blumfeld config --list` to list all properties"
         )
         raise click.ClickException(f"Unknown property {', '.join(unknown)}: {hint}")
+    if unlisted := [name for name in names if name not in BROKER_OPTIONS]:
+        raise click.ClickException(
+            f"{unlisted[0]} can be set, but this command shows only the properties in `blumfeld config --list`"
+        )
     if list_all:
-        if unlisted := [name for name in names if name not in BROKER_OPTIONS]:
-            raise click.ClickException(f"{unlisted[0]} has no built-in default. Omit --list to see its value.")
         for flag in _other_options(click.get_current_context(), ("names", "list_all", "as_json")):
             click.echo(f"Warning: {flag} has no effect with --list, which shows the built-in defaults.", err=True)
         show(
@@ -115,21 +117,14 @@ def command(
         config = resolve(request.with_brokers(node_ids, ports), os.environ, node_id=node, dry=True).config
     for warning in (*config.warnings, *config_warnings(config)):
         click.echo(f"Warning: {warning}", err=True)
-
-    def value_of(name: str) -> str:
-        if name in BROKER_OPTIONS:
-            return config.text(name) or ""
-        return redact_value(name, config.unknown[name]) if name in config.unknown else ""
-
     if names and not as_json:
         for name in names:
-            option = find_option(name)
-            click.echo(name if option is None else describe_option(option))
-            click.echo(f"  Effective value: {value_of(name) or 'none'} ({config.origin(name)})")
+            click.echo(describe_option(BROKER_OPTIONS[name]))
+            click.echo(f"  Effective value: {config.text(name) or 'none'} ({config.origin(name)})")
         return
     chosen = names or tuple(sorted(name for name in config if config.is_given(name)))
     show(
-        [(name, value_of(name), config.origin(name)) for name in chosen],
+        [(name, config.text(name) or "", config.origin(name)) for name in chosen],
         ("name", "value", "source"),
         as_json=as_json,
     )
