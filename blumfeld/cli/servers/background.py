@@ -46,7 +46,7 @@ def with_start(record: Record, request: StartOptions, resolved: Resolved, regist
     start = describe_repetition(request, resolved, given, os.environ)
     is_complete = not start.unrecorded and not start.unrecorded_for_services
     command = format_command(start) if is_complete and record.data is None else None
-    return record._replace(start=start, start_command=command)
+    return record._replace(start=start, start_command=command, has_served=False)
 
 
 def command_for_children(record: Record | None, data: str | None, port: int) -> str | None:
@@ -116,6 +116,7 @@ def keep_recorded(
 
     def on_serving(ready: Ready) -> Ready:
         recorder.add_bound_ports(ready)
+        recorder.update(has_served=True)
         forget(replaced)
         _quieten_cluster_stop(recorder)
         if console_file is not None:

@@ -59,7 +59,8 @@ def advise_cluster_restart(cluster: LocalCluster) -> list[str]:
     complete = [record for record in shared if len(record.own_nodes) == len(record.nodes)]
     lines = []
     if complete:
-        lines = _advise_complete_start(cluster, complete[-1])
+        served = [record for record in complete if record.has_served]
+        lines = _advise_complete_start(cluster, (served or complete)[-1])
     elif shared and all(record.start is None for record in shared):
         lines = _advise_complete_start(cluster, shared[-1])
     elif shared:  # each node has had its own command
@@ -73,12 +74,18 @@ def _advise_complete_start(cluster: LocalCluster, record: Record) -> list[str]:
     lines = [advise_start("the cluster", record.start, f"blumfeld up -d --data {quote(record.data or '')}")]
     known = [*format_assignments(record.start), *record.start.unrecorded] if record.start else []
     for node in cluster.nodes:
-        later = node.record.start
+        later = _as_last_served(cluster, node).record.start
         own = [*format_assignments(later), *later.unrecorded] if later else []
         if added := [word for word in own if word not in known]:
             lacking = printable(" ".join(added))
             lines.append(f"That command lacks what node {node.entry.id} was last started with: {lacking}")
     return lines
+
+
+def _as_last_served(cluster: LocalCluster, node: Node) -> Node:
+    """Return `node` with the record of its last successful start, if it had one. A failed start may lack variables."""
+    served = LocalCluster.of(record for record in cluster.records if record.has_served)
+    return next((known for known in served.nodes if known.entry.id == node.entry.id and known.entry.process), node)
 
 
 def _explain_nodes(cluster: LocalCluster, asked: Node, command_config: str | None) -> list[str]:
@@ -136,6 +143,7 @@ def advise_restart_at(clusters: Sequence[LocalCluster], address: Address) -> lis
 
 def advise_restart(cluster: LocalCluster, node: Node) -> str:
     """Return the sentences that say how to start a node again. An in-memory cluster must be running."""
+    node = _as_last_served(cluster, node)
     record, node_id = node.record, node.entry.id
     subject = f"node {node_id}"
     if record.data is not None:
@@ -144,7 +152,10 @@ def advise_restart(cluster: LocalCluster, node: Node) -> str:
         if start is not None and node.entry.process != record.process:
             position = record.nodes.index(node.entry) if record.is_supervisor else None
             start = for_other_node(start, options, position)
-        return advise_start(subject, start, f"blumfeld up -d {' '.join(map(quote, options))}")
+        advice = advise_start(subject, start, f"blumfeld up -d {' '.join(map(quote, options))}")
+        if record.is_supervisor and not record.process.is_running and (record.registry_url or record.console_url):
+            advice += " The registry or console has ended with the supervisor, and that command does not start it."
+        return advice
     if not record.is_supervisor:
         return advise_start(subject, record.start, record.start_command)
     if record.version is None:

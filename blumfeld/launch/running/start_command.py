@@ -47,11 +47,12 @@ def for_other_node(start: Start, options: Sequence[str], position: int | None) -
 def advise_start(subject: str, start: Start | None, older_command: str | None) -> str:
     """Return the sentences that say how to start `subject` again. `older_command` applies if there is no `start`."""
     command = older_command if start is None else format_command(start)
-    if command is None:
-        return f"Start {subject} again with the command that first started it."
-    advice = f"Start {subject} again with `{command}`."
+    means = "the command that first started it" if command is None else f"`{command}`"
+    advice = f"Start {subject} again with {means}."
     if start is None:
-        return f"{advice} {_OLDER_RECORD}"
+        return advice if command is None else f"{advice} {_OLDER_RECORD}"
+    if command is None and start.variables:  # the shell may have exported them
+        advice += f" Include the variables `{' '.join(format_assignments(start))}`."
     if unrecorded := [*start.unrecorded, *start.unrecorded_for_services]:
         return f"{advice} First add these as before; their values are not recorded: {printable(', '.join(unrecorded))}."
     return advice

@@ -13,12 +13,13 @@ from click.testing import CliRunner
 from blumfeld.cli.commands import doctor, status
 from blumfeld.cli.common.session import with_local_clusters
 from blumfeld.cli.doctor.diagnosis import Diagnosis, Finding
-from blumfeld.launch.running.clusters import LocalCluster
+from blumfeld.launch.running.clusters import LocalCluster, read_clusters
 from blumfeld.launch.running.guidance import advise_cluster_restart, advise_restart
 from blumfeld.launch.running.records import Start, encode, read_record, record_path
 from blumfeld.launch.settings import resolution
+from blumfeld.node.errors import StartError
 from blumfeld.node.plan import PLAN_FILE
-from tests.cli.commands.fake_start import EXIT_CODE, FakeStart
+from tests.cli.commands.fake_start import EXIT_CODE, REGISTRY_URL, FakeStart, ready_of
 
 pytestmark = pytest.mark.skipif(os.name != "posix", reason="Windows has no records")
 
@@ -198,10 +199,34 @@ def test_a_placeholder_is_recorded_instead_of_its_value(up):
 )
 def test_no_command_is_advised_that_would_lack_the_data_or_the_authentication(up, line, variables):
     start(up, line, variables)
-    assert (advice_for(up), up.record.start_command) == (
-        "Start node 1 again with the command that first started it.",
-        None,
-    )
+    assert advice_for(up).startswith("Start node 1 again with the command that first started it.")
+    assert up.record.start_command is None
+
+
+def test_advice_without_a_command_still_has_the_variables(up):
+    start(up, "--port 7001 --set log.dirs=logs", RETENTION | {"KAFKA_SSL_KEY_PASSWORD": "s3cret"})
+    assert "`KAFKA_LOG_RETENTION_MS=-1`" in advice_for(up)
+    assert advice_for(up).endswith(": KAFKA_SSL_KEY_PASSWORD.")
+
+
+@pytest.mark.parametrize("failing", ["RegistryProcess", "serve"])
+@pytest.mark.parametrize("is_detached", [False, True])
+def test_a_failed_start_changes_neither_the_death_nor_the_advice(up, failing, is_detached):
+    (log := up.machine.home / "up.log").touch()
+    up.while_running = lambda: up.services.on_serving(ready_of(1))
+    start(up, "--data data --port 7001 --console", RETENTION)
+    crashed = up.machine.spawn()
+    nodes = [node._replace(process=crashed) for node in up.record.nodes]
+    up.machine.save(up.record._replace(process=crashed, nodes=nodes, log=str(log)))
+    up.machine.kill(crashed)
+    (before,) = read_clusters()
+
+    process = up.machine.spawn(os.getpid())
+    getattr(up.calls, failing).side_effect = StartError("the port is in use")
+    assert up("--data data --registry" + (" --detached-log up.log" if is_detached else "")).exit_code == 1
+    up.machine.kill(process)
+    (after,) = read_clusters()
+    assert advise_cluster_restart(after) == advise_cluster_restart(before) != []
 
 
 def dead_cluster(up, *starts):
@@ -220,6 +245,23 @@ def test_status_and_a_connection_error_give_the_same_advice(up):
     for text in CliRunner().invoke(status.command).output, with_local_clusters("GENERAL", "127.0.0.1:7001"):
         assert "Start the cluster again with `KAFKA_A=1 blumfeld up -d --registry`.\n" in text
         assert "lacks what node 2 was last started with: KAFKA_LOG_RETENTION_MS=-1 KAFKA_B" in text
+
+
+@pytest.mark.parametrize("has_served", [True, False])
+def test_a_node_is_advised_with_its_last_start_that_succeeded(up, has_served):
+    supervisor = dead_cluster(up, Start([], RETENTION))
+    later = up.machine.node(supervisor.cluster, 2, ports={1: 7001, 2: 7002}, start=Start([], {}), has_served=has_served)
+    up.machine.kill(later.process)
+    cluster = LocalCluster.of([supervisor, later])
+    assert ("KAFKA_LOG_RETENTION_MS=-1" in advise_restart(cluster, cluster.nodes[1])) != has_served
+
+
+@pytest.mark.parametrize("has_ended", [True, False])
+def test_the_advice_for_a_child_says_if_the_registry_has_ended(up, has_ended):
+    record = up.machine.supervisor("id /shop", {1: 7001, 2: 7002}, start=Start([], {}), registry_url=REGISTRY_URL)
+    up.machine.kill(record.process if has_ended else record.nodes[0].process)
+    cluster = LocalCluster.of([record])
+    assert ("registry" in advise_restart(cluster, cluster.nodes[0])) == has_ended
 
 
 def test_nodes_that_were_started_one_by_one_keep_their_own_commands(up):
