@@ -38,6 +38,9 @@ DOUBTFUL = [  # an entry, the level in it, a harmless replacement of that level,
     (f"[{TIME}] app.ALERT: no cents [] []", "ALERT", "INFO", r"\b(?i:alert|emergency)\b"),
     (f"EMERGENCY [{TIME}] no cents", "EMERGENCY", "INFO", r"\b(?i:alert|emergency)\b"),
     ('{"severity":"ALERT","message":"no cents"}', "ALERT", "INFO", r"\b(?i:alert|emergency)\b"),
+    ('{"level":"[ERROR]","msg":"no cents"}', "ERROR", "INFO", "ERROR"),
+    ('billing: {"level":"   ERROR","msg":"no cents"}', "ERROR", "INFO", "ERROR"),
+    (json.dumps({"level": {"name": "ERROR"}, "msg": "no cents"}, indent=2), "ERROR", "INFO", '"(ERROR|FATAL)"'),
     ("billing ERROR no cents", "ERROR", "INFO", r"^\w+ ERROR "),
 ]
 FRAME_ARRAYS = r'"(stepArray|stack|frames)": ?\['
@@ -66,6 +69,18 @@ def test_an_array_of_frames_fails_with_its_pattern(name):
         world.run("orders", strict=True, errors=FRAME_ARRAYS)
         assert not outcome(world, info)
         assert outcome(world, warning_with_frames)
+
+
+@pytest.mark.parametrize("earlier", [*(text for text, *_ in DOUBTFUL), "%3|1.0|FAIL|x"], ids=range(len(DOUBTFUL) + 1))
+def test_an_entry_that_fails_no_test_does_not_excuse_the_next_line(earlier):
+    last = entries_of(f"{earlier}\nError: cannot bill")[-1]
+    assert (last.is_certain, last.is_from_client, last.text.endswith("cannot bill")) == (True, False, True)
+
+
+@pytest.mark.parametrize("earlier", ["INFO got 1,", "INFO got [", "got 1,\nINFO got 2,"])
+def test_an_object_begins_at_its_own_first_line(earlier):
+    text = json.dumps({"level": "error", "msg": "no cents"}, indent=2)
+    assert [entry.text for entry in entries_of(f"INFO ready\n{earlier}\n{text}")] == [text]
 
 
 def test_the_examples_of_the_reference():
