@@ -44,7 +44,9 @@ class EscapingStream:
 
     def escape(self, text: str) -> str:
         """Return the text that `write` passes to the terminal."""
-        return str.translate(text, self._escapes)
+        if str.replace(text, "\n", " ").replace("\t", " ").isprintable():  # much faster than `translate`
+            return text
+        return text.translate(self._escapes)
 
     def write(self, text: str) -> int:
         self.unescaped.write(self.escape(text))

@@ -448,7 +448,8 @@ async def test_the_console_consumer_continues_where_kafkas_does(world: World, mo
     topic = await new_topic(world)
     unset = dict.fromkeys(("isolation_level", "group", "partition", "offset", "from_beginning"))
     parsed = Namespace(topic=TOPIC, client_properties={}, **unset | options)
-    async with aclosing(console_consumer._records(topic.client, parsed, RecordWriter(), lambda: 0)) as records:
+    async with aclosing(console_consumer._batches(topic.client, parsed, RecordWriter(), lambda: 0)) as batches:
+        records = (record async for batch in batches for record in batch)
 
         async def read_to_end() -> int:
             """Let the tool fetch, then write. Return the first offset that it prints."""

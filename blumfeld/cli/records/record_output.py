@@ -152,7 +152,7 @@ class RecordPrinter:
                 may_wait = selector.may_wait_or_warn(record)
                 if may_wait or pending_bytes >= MAX_PENDING_BYTES:
                     await flush()  # earlier records must neither wait for a registry nor follow a warning
-                if not (may_wait or is_filtered or self._is_terminal):
+                if not (may_wait or is_filtered or (self._marks_parts and self._may_be_marked(record))):
                     line = self._format(record, record, {}, ())
                 elif selected := await (selector.select if is_filtered else selector.decode)(record):
                     decoded, fields = selected
@@ -172,6 +172,11 @@ class RecordPrinter:
             await flush()
             raise
         await flush()
+
+    def _may_be_marked(self, record: Consumed) -> bool:
+        """Return whether a terminal may show a plain record with `NO_SCHEMA`, or only its payload."""
+        may_be_envelope = connect_json.may_be_envelope(record.key) or connect_json.may_be_envelope(record.value)
+        return may_be_envelope or self.selector.may_lack_schema(record)
 
     def _format(self, stored: Consumed, decoded: Consumed, fields: dict[str, Any], marked: Sequence[str]) -> bytes:
         """Return the output for a record, with its delimiter."""

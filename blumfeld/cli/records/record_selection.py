@@ -80,6 +80,14 @@ class RecordSelector:
             await self._discover()
         return (record, {}) if self._decoder is None else await self._decoder.decode(record)
 
+    def may_lack_schema(self, record: Consumed) -> bool:
+        """Return False if `parts_without_schema` would find nothing in a record that needs no decoding."""
+        if self._subjects is None:
+            return False
+        if record.key is not None and self._subjects.may_have(f"{record.topic}-key"):
+            return True
+        return record.value is not None and self._subjects.may_have(f"{record.topic}-value")
+
     async def parts_without_schema(self, record: Consumed, fields: dict[str, Any]) -> list[str]:
         """Return the parts of a record that are plain data although its topic has a schema for them.
 

@@ -42,6 +42,10 @@ class Subjects:
         self.registry = registry
         self.known: dict[str, bool] = {}
 
+    def may_have(self, subject: str) -> bool:
+        """Return False if `has` would do so without a lookup."""
+        return self.known.get(subject, self._is_usable)
+
     async def has(self, subject: str) -> bool:
         """Return whether a subject is known to exist. After one failed lookup, no further requests are sent."""
         if subject not in self.known and self._is_usable:
