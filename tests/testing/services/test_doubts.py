@@ -96,6 +96,18 @@ def test_a_record_may_have_another_layout_but_no_error_beside_it():
     assert records_among(records | errors, {value, TRACE, "{}", ""}) == records
 
 
+def test_a_message_may_continue_after_a_record():
+    value = json.dumps({"order": 7, "error": TRACE})
+    records = {f"INFO got {value} from orders", f"{value} stored"}
+    errors = {f"ERROR got {value} from orders", f"msg={value} level=error", f"INFO got {value}\n{TRACE}"}
+    assert records_among(records | errors, {value}) == records
+
+
+def test_errors_must_not_be_empty():
+    with fake_world() as world, pytest.raises(ValueError, match="errors: an empty pattern"):
+        world.run(strict=True, errors="")
+
+
 @pytest.mark.parametrize("is_expected", [False, True])
 def test_a_pattern_that_matches_only_source_code_gives_a_note(is_expected):
     trace = 'Traceback (most recent call last):\n  File "a.py", line 1, in f\n    json.loads(text)\nTypeError: no text'

@@ -33,6 +33,7 @@ DOUBTFUL = [  # an entry, the level in it, a harmless replacement of that level,
         '"(priorityName|severityLevel)":"(?i:err|crit)',
     ),
     ("at=error code=H12 desc='no cents'", "error", "info", r"\b(at|level)=error\b"),
+    ("event='no cents' level=50 time=12:00", "50", "30", r"\blevel=[56]0\b"),
     ("level=error reason='no cents'", "error", "info", r"\b(at|level)=error\b"),
     (f"{TIME} [alert] no cents", "alert", "info", r"\b(?i:alert|emergency)\b"),
     (f"[{TIME}] app.ALERT: no cents [] []", "ALERT", "INFO", r"\b(?i:alert|emergency)\b"),
@@ -81,6 +82,10 @@ def test_an_entry_that_fails_no_test_does_not_excuse_the_next_line(earlier):
 def test_an_object_begins_at_its_own_first_line(earlier):
     text = json.dumps({"level": "error", "msg": "no cents"}, indent=2)
     assert [entry.text for entry in entries_of(f"INFO ready\n{earlier}\n{text}")] == [text]
+
+
+def test_an_indented_object_is_no_detail_of_the_line_before_it():
+    assert [kind_of(entry) for entry in entries_of('INFO ready\n {"level":"error","msg":"no cents"}')] == ["doubt"]
 
 
 def test_the_examples_of_the_reference():
