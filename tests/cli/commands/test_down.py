@@ -233,7 +233,7 @@ def test_down_stops_a_cluster_that_has_grown(tmp_path, monkeypatch):
         )
         succeed("up", "-d", "--config", f"{node}.properties")
     assert succeed("down", "--kill", "--node", "1", bootstrap=second) == "Killed node 1\n"
-    assert "blumfeld up -d --config 1.properties" in fail("topics", "-b", first)
+    assert f"blumfeld up -d --config {Path.cwd()}/1.properties" in fail("topics", "-b", first)
     assert succeed("down", "--kill", bootstrap=first).startswith("No cluster is running")
     assert succeed("down", "--kill", bootstrap=second) == "Killed node 2\n"
 

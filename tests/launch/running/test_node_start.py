@@ -65,6 +65,12 @@ def test_a_start_waits_for_readiness_only_if_a_majority_runs(machine, signals, c
     assert signals.now_s == (3 if has_quorum else 1) * STEP_S
 
 
+@pytest.mark.parametrize(("stopped", "voters", "has_quorum"), [([1, 2], [1, 2], False), ([1, 2, 3], [2], True)])
+def test_only_the_voters_count_toward_that_majority(machine, signals, stopped, voters, has_quorum):
+    recorder = with_stopped_nodes(machine, 3, stopped, voters=voters)
+    assert start(machine, signals, recorder, "nothing", "ready").is_ready == has_quorum
+
+
 @pytest.mark.parametrize(
     ("events", "log", "message"),
     [
