@@ -85,6 +85,8 @@ class Pipe(Output):
         if doubles := self._may_double and size in (DEFAULT_PIPE_BYTES, 2 * DEFAULT_PIPE_BYTES):
             size, size_for_write = DEFAULT_PIPE_BYTES, 2 * DEFAULT_PIPE_BYTES
         unread = int.from_bytes(fcntl.ioctl(self._descriptor, termios.FIONREAD, bytes(4)), sys.byteorder)
+        if unread > size and record_size <= select.PIPE_BUF:  # another program may keep the added pages filled
+            return select.PIPE_BUF
         needed = record_size if record_size <= size else size // 2  # a longer one starts if the reader keeps up
         if unread + needed > size:
             return 0
@@ -119,17 +121,18 @@ class Pipe(Output):
 
 
 class Socket(Output):
-    """A stream socket. Its send buffer also holds the kernel's bookkeeping, for which half of the room is left."""
+    """A stream socket. Its send buffer also holds the kernel's bookkeeping, for which a part of the room is left."""
 
     def __init__(self, connection: socket.socket) -> None:
         super().__init__(connection)
         self._socket = connection
+        self._share_for_data = 7 / 8 if connection.family == socket.AF_UNIX else 1 / 2  # TCP may use small packets
         self._poller = select.poll()
         self._poller.register(connection, select.POLLOUT)
         self._free_bytes()  # raises OSError on a kernel without SO_MEMINFO
 
     def room(self, record_size: int) -> int:
-        room = self._free_bytes() // 2
+        room = int(self._free_bytes() * self._share_for_data)
         return max(room, 1) if record_size <= room or self._poller.poll(0) else 0
 
     def write(self, data: memoryview) -> int:

@@ -7,7 +7,9 @@ import os
 import socket
 import sys
 from contextlib import ExitStack, suppress
+from functools import partial
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
@@ -106,6 +108,25 @@ def test_a_pipe_holds_no_more_than_its_size_and_gets_that_size_back(connect):
     assert fcntl.fcntl(output, fcntl.F_GETPIPE_SZ) == size
 
 
+def test_another_program_cannot_keep_a_doubled_pipe_for_itself(connect):
+    reading, output = connect("pipe")
+    sink = sink_for(output)
+    while fill(sink, [bytes(2500)]).is_done:
+        pass
+    os.set_blocking(output.fileno(), False)
+    while output.write(bytes(4096)):
+        pass
+    os.read(reading, 2 * linux_output.PAGE_BYTES)
+    assert fill(sink, [bytes(2500)]).is_done
+
+
+def test_long_records_fill_most_of_a_unix_socket(connect):
+    _, output = connect("socket")
+    with socket.fromfd(output.fileno(), socket.AF_UNIX, socket.SOCK_STREAM) as connection:
+        size = connection.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF)
+    assert fill(sink_for(output), [bytes(size * 9 // 40)] * 4).is_done
+
+
 def test_a_pipe_that_cannot_be_doubled_gets_short_records_whole(connect, monkeypatch):
     monkeypatch.setattr(linux_output.Pipe, "_resize", lambda *_: False)
     sink = sink_for(connect("pipe")[1])
@@ -127,13 +148,47 @@ async def test_a_record_that_waits_for_room_finds_the_pipe_closed():
             await RecordWriter(sink).write([bytes(100)])
 
 
-def test_commands_take_turns_and_keep_theirs_inside_a_record(connect):
+def lock_as_another_command(output, lock_type):  # unlike a POSIX lock, this kind also conflicts within a process
+    fcntl.fcntl(output, fcntl.F_OFD_SETLK, struct.pack("hhqqi4x", lock_type, 0, 0, 0, 0))
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    """The sinks' clock, which only moves when a test changes `now`."""
+    clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
+    monkeypatch.setattr(output_sinks, "time", clock)
+    return clock
+
+
+@pytest.mark.parametrize("kind", ["pipe", "socket", "terminal"])
+def test_a_paused_command_loses_its_turn_until_it_continues(connect, clock, kind):
+    _, output = connect(kind)
+    sink = sink_for(output)
+    for _ in range(2):
+        lock_as_another_command(output, fcntl.F_WRLCK)
+        assert fill(sink, [b"tea\n"]).sent == 0
+        clock.now += output_sinks.IDLE_TURN_S
+        assert fill(sink, [b"tea\n"]).is_done
+        assert fill(sink, [b"tea\n"]).is_done
+        lock_as_another_command(output, fcntl.F_UNLCK)
+        assert fill(sink, [b"tea\n"]).is_done
+
+
+def test_a_command_that_waits_for_the_reader_keeps_its_turn(connect, clock):
     reading, output = connect("pipe")
     sink = sink_for(output)
+    lock_as_another_command(output, fcntl.F_WRLCK)
+    assert fill(sink, [b"tea\n"]).sent == 0
+    output.write(bytes(linux_output.DEFAULT_PIPE_BYTES))
+    assert fill(sink, [b"tea\n"]).sent == 0
+    clock.now += 60
+    os.read(reading, 1 << 20)
+    assert fill(sink, [b"tea\n"]).sent == 0
 
-    def other_command(lock_type):  # unlike a POSIX lock, this kind also conflicts within a process
-        fcntl.fcntl(output, fcntl.F_OFD_SETLK, struct.pack("hhqqi4x", lock_type, 0, 0, 0, 0))
 
+def test_commands_take_turns_and_keep_theirs_inside_a_record(connect):
+    reading, output = connect("pipe")
+    sink, other_command = sink_for(output), partial(lock_as_another_command, output)
     other_command(fcntl.F_WRLCK)
     assert fill(sink, [b"tea\n"]).sent == 0
     other_command(fcntl.F_UNLCK)
