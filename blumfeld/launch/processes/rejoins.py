@@ -47,9 +47,15 @@ class Rejoins:
         }
 
     def voters(self) -> set[int]:
-        """Return the nodes that a serving child lists as voters, or all nodes if no child serves."""
-        listed = {voter for membership in self._memberships().values() for voter in membership.voters}
-        return listed or set(self._children)
+        """Return the nodes whose majority can elect a leader: those that a serving voter lists.
+
+        If no child serves, all nodes begin a new quorum. If only observers do, no node counts, because the voters have
+        lost the log that the observers hold.
+        """
+        memberships = self._memberships().values()
+        if not memberships:
+            return set(self._children)
+        return {voter for membership in memberships if membership.is_voter for voter in membership.voters}
 
     def has_majority(self) -> bool:
         """Return whether a majority of the current voters serves clients.

@@ -84,6 +84,8 @@ def cluster(tmp_path, monkeypatch):
         ((DOWN, EARLIER_RELEASE, EARLIER_RELEASE), ALL, True),
         pytest.param((DOWN, VOTER, observer(ALL)), ALL, False, id="a lost voter is not replaced yet"),
         pytest.param((DOWN, Membership([1, 2]), observer([1, 2])), [1, 2], False, id="another node was removed"),
+        pytest.param((DOWN, observer([1]), observer([1])), [], False, id="the only voter has lost its log"),
+        pytest.param((DOWN, STARTING, observer([1, 2])), [], False, id="both voters have lost their logs"),
         pytest.param((DOWN, Membership([2, 3]), Membership([2, 3])), [2, 3], True, id="this node was removed"),
         pytest.param((DOWN, Membership([1, 2]), VOTER), ALL, False, id="a node has not seen its removal"),
         pytest.param((DOWN, VOTER, VOTER, DOWN, DOWN), ALL, True, id="the stopped nodes were removed"),
@@ -117,7 +119,7 @@ def test_a_start_waits_for_a_full_member_while_it_can_become_one(cluster, state,
     assert (cluster.start_through_port(1, state), cluster.now_s) == ((catching_up, ALL), waited_s)
 
 
-@pytest.mark.parametrize("third", [DOWN, observer([1, 2])])
+@pytest.mark.parametrize("third", [DOWN, observer([1, 2]), observer([1])])
 def test_a_start_without_a_majority_of_the_voters_returns_at_once(cluster, third):
     assert (cluster.of(DOWN, DOWN, third).start_through_port(1, STARTING), cluster.now_s) == (([], []), 0)
 

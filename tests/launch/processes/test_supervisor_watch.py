@@ -371,14 +371,14 @@ def test_stuck_children_are_killed_together_and_recorded(machine, printed, is_de
     assert printed()[-2:] == [f"node {n} | Killing the node, because it has not shut down within 600 s" for n in (1, 2)]
     cluster.recorder.__exit__()
     machine.kill(own)
-    last, cause = read_record(ended_path(own)), "killed by its supervisor, because it did not shut down within 600 s"
+    last, cause = read_record(ended_path(own)), "killed by its supervisor, because it did not shut down in time"
     assert ([node.cause for node in last.nodes], last.stop_timeout_s) == ([cause, cause, None], 600)
 
 
-def test_a_handle_reports_that_it_has_killed_a_stuck_child(machine, printed):
+def test_a_handle_kills_a_stuck_child_before_its_caller_times_out_and_says_so(machine, printed):
     cluster = Cluster(machine)
     cluster.first.shutdown_s = math.inf
-    assert (cluster.supervisor.brokers[0].stop(), machine.now_s) == (-signal.SIGKILL, 600)
+    assert (cluster.supervisor.brokers[0].stop(), machine.now_s) == (-signal.SIGKILL, 30)
     assert "Killing the node" in printed()[-1]
     assert [state.partition(",")[0] for state in cluster.states()] == ["killed by its supervisor", "running"]
 

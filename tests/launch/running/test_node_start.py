@@ -26,7 +26,7 @@ def with_stopped_nodes(machine, count, stopped, **fields):
     return recorder
 
 
-def start(machine, signals, recorder, *events):
+def start(machine, signals, recorder, *events, warn=pytest.fail):
     """Start node 2. The supervisor confirms in the first step of time, and each later step has one of `events`."""
     pending = list(events)
 
@@ -47,7 +47,7 @@ def start(machine, signals, recorder, *events):
             recorder.__exit__()
 
     signals.on_step = step
-    return start_node(recorder.record, 2)
+    return start_node(recorder.record, 2, warn)
 
 
 @pytest.fixture
@@ -69,6 +69,12 @@ def test_a_start_waits_for_readiness_only_if_a_majority_runs(machine, signals, c
 def test_only_the_voters_count_toward_that_majority(machine, signals, stopped, voters, has_quorum):
     recorder = with_stopped_nodes(machine, 3, stopped, voters=voters)
     assert start(machine, signals, recorder, "nothing", "ready").is_ready == has_quorum
+
+
+def test_a_start_after_the_loss_of_all_voters_returns_at_once_with_a_warning(machine, signals):
+    recorder, warnings = with_stopped_nodes(machine, 3, [2], voters=[]), []
+    assert not start(machine, signals, recorder, warn=warnings.append).is_ready
+    assert (signals.now_s, len(warnings)) == (STEP_S, 1)
 
 
 @pytest.mark.parametrize(
