@@ -88,17 +88,29 @@ async def _wait_later(
 def _wait(
     broker: Broker, timeout_ms: int, response: _Response, waiting: list[tuple[Partition, int, _PartitionResponse]]
 ) -> Awaitable[_Response]:
-    def try_complete(key: Hashable) -> _Response | None:
-        for entry in waiting[:]:
-            partition, target_offset, result = entry
-            result.low_watermark = partition.leader_state.low_watermark
-            if not partition.is_leader:
-                result.error_code, result.low_watermark = ErrorCode.NOT_LEADER_OR_FOLLOWER, UNKNOWN
-            elif result.low_watermark < target_offset:
-                if key is not EXPIRED:
-                    continue
-                result.error_code = ErrorCode.REQUEST_TIMED_OUT
-            waiting.remove(entry)
-        return None if waiting else response
+    by_key: dict[Hashable, list[tuple[Partition, int, _PartitionResponse]]] = {}
+    for partition, target_offset, result in waiting:
+        if _must_wait(partition, target_offset, result, is_expired=False):  # It may have changed between time slices.
+            by_key.setdefault(partition.committed, []).append((partition, target_offset, result))
 
-    return broker.purgatory.wait([partition.committed for partition, _, _ in waiting], timeout_ms, try_complete)
+    def try_complete(key: Hashable) -> _Response | None:
+        is_expired = key is EXPIRED
+        for changed in [*by_key] if is_expired else [key]:
+            remaining = [entry for entry in by_key.pop(changed, ()) if _must_wait(*entry, is_expired=is_expired)]
+            if remaining:
+                by_key[changed] = remaining
+        return None if by_key else response
+
+    return broker.purgatory.wait(by_key, timeout_ms if by_key else 0, try_complete)
+
+
+def _must_wait(partition: Partition, target_offset: int, result: _PartitionResponse, *, is_expired: bool) -> bool:
+    """Update a partition's result, and return whether a live replica has yet to reach `target_offset`."""
+    result.low_watermark = partition.leader_state.low_watermark
+    if not partition.is_leader:
+        result.error_code, result.low_watermark = ErrorCode.NOT_LEADER_OR_FOLLOWER, UNKNOWN
+    elif result.low_watermark < target_offset:
+        if not is_expired:
+            return True
+        result.error_code = ErrorCode.REQUEST_TIMED_OUT
+    return False
