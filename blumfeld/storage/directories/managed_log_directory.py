@@ -274,7 +274,7 @@ class ManagedLogDirectory(LogDirectory):
     def mark_clean(self, broker_epoch: int) -> None:
         """Write the clean shutdown marker, unless a log is damaged or the directory has failed.
 
-        All logs must be closed and all checkpoints written first.
+        The directory must be synced, all logs closed and all checkpoints written first.
         """
         if self.damaged or self.error is not None:
             return
@@ -282,7 +282,6 @@ class ManagedLogDirectory(LogDirectory):
         recovery_points = f"{self.path}/{checkpoint.RECOVERY_POINTS}"
         if not self.disk.exists(recovery_points):
             self.disk.write_file_atomically(recovery_points, checkpoint.encode_offsets({}))
-        self.disk.sync_directory(self.path)
         self.disk.write_file_atomically(path, checkpoint.encode_clean_shutdown(broker_epoch))
 
     def unlock(self) -> None:

@@ -98,15 +98,16 @@ class Snapshots:
         """Return the path of the snapshot at `offset`."""
         return f"{self.directory}/{offset:020}{SUFFIX}"
 
-    def write(self, states: ProducerStates, *, sync: bool = False) -> bool:
+    def write(self, states: ProducerStates) -> bool:
         """Write a snapshot of the producer state, and return whether a file was written.
 
-        The write is skipped if the state's end offset has not advanced since the last snapshot.
+        The write is skipped if the state's end offset has not advanced since the last snapshot. The caller
+        syncs the file and the directory.
         """
         offset = states.end_offset
         if offset <= states.snapshot_offset:
             return False
-        self._disk.write_file_atomically(self.path(offset), encode(list(states.by_id.values())), sync)
+        self._disk.write_file_atomically(self.path(offset), encode(list(states.by_id.values())), sync=False)
         with self._lock:
             self.offsets = sorted({*self.offsets, offset})
         states.snapshot_offset = offset

@@ -43,7 +43,7 @@ async def test_followers_whose_clocks_are_ahead_keep_the_records(world, policy):
 async def test_follower_ignores_its_own_size_limit_until_it_leads(world):
     leader, followers = await fill(world, {})
     for follower in followers:  # As if these brokers had a lower log.retention.bytes.
-        follower.node.broker.data_plane.replicas.logs.update_topic_config("orders", {"retention.bytes": "0"})
+        follower.node.broker.data_plane.replicas.logs.update_topic_config("orders", [0], {"retention.bytes": "0"})
     await asyncio.sleep(3)
     assert [replica(follower).log_start_offset for follower in followers] == [0, 0]
     await leader.stop()

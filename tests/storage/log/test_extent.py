@@ -167,11 +167,11 @@ USES = {
     "timestamp lookup": lambda harness, log: (
         (found := log.offset_for_timestamp(0)).blocking_read and found.blocking_read()
     ),
-    "compaction": lambda harness, log: harness.manager.update_topic_config("t", COMPACT),
+    "compaction": lambda harness, log: harness.manager.update_topic_config("t", [0], COMPACT),
     "compaction lag": lambda harness, log: harness.manager.update_topic_config(
-        "t", {**COMPACT, "max.compaction.lag.ms": "1000000000"}
+        "t", [0], {**COMPACT, "max.compaction.lag.ms": "1000000000"}
     ),
-    "retention": lambda harness, log: harness.manager.update_topic_config("t", {"retention.ms": "1"}),
+    "retention": lambda harness, log: harness.manager.update_topic_config("t", [0], {"retention.ms": "1"}),
 }
 
 
