@@ -11,6 +11,7 @@ from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
 from blumfeld.client.errors import RequestFailed
 from blumfeld.client.producer.idempotence import DeliveryStatus
+from blumfeld.client.producer.leaders import MAX_AGE_S
 from blumfeld.client.producer.sender import Sender
 from blumfeld.client.producing import IdempotentProducer, Message, Outcome, Producer
 from blumfeld.protocol.errors import ErrorCode
@@ -117,6 +118,7 @@ async def test_delivery_timeout_completes_futures_and_the_producer_recovers(
     await cluster.create_topic(TOPIC, 1, 1)
     producer = IdempotentProducer(cluster, batch_bytes=100, delivery_timeout_s=4)
     first = await (await producer.post(TOPIC, Message(b"0", partition=0)))
+    await asyncio.sleep(2 * MAX_AGE_S)  # the next batch needs a new lookup
     send = getattr(cluster, paused_before)
 
     async def pause_and_send(*arguments: Any, **options: Any) -> Any:

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from blumfeld.cli.records.tombstone_check import TombstoneCheck
 
 RECORDS_PER_BATCH = 500
-"""The lines of one read are divided evenly into batches of at least this size, because each costs three requests.
+"""The lines of one read are divided evenly into batches of at least this size, because each costs a lookup.
 
 With acks=0 it is the maximum instead, because no response reports that a batch is too large and must be split.
 """

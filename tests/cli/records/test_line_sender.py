@@ -21,11 +21,11 @@ class Metadata:
 
     def __init__(self, *leaders: int) -> None:
         self.leaders = list(leaders)
-        self.env = SimpleNamespace(entropy=SeededEntropy(1))
+        self.env = SimpleNamespace(entropy=SeededEntropy(1), clock=SimpleNamespace(monotonic=float))
 
     async def topic(self, name, **_):
         partitions = [SimpleNamespace(partition_index=i, leader_id=leader) for i, leader in enumerate(self.leaders)]
-        return SimpleNamespace(partitions=partitions[::-1])
+        return SimpleNamespace(name=name, topic_id=b"id", partitions=partitions[::-1])
 
 
 async def next_partition(producer, message=None):
