@@ -5,11 +5,16 @@ from __future__ import annotations
 from datetime import timedelta
 from pathlib import Path
 
+import pytest
 from click.testing import CliRunner
 
 from blumfeld.cli.main import cli
+from blumfeld.client.errors import NoBroker
+from blumfeld.launch.seed import export
 from blumfeld.launch.seed.seed_file import read_seed
 from blumfeld.testing import Kafka
+from tests.helpers.sent_requests import count_requests
+from tests.helpers.simulated_kafka import simulated_kafka
 
 
 def save(kafka: Kafka, topic: str, count: int, file: Path) -> None:
@@ -44,3 +49,40 @@ def test_saved_seed_does_not_expire(kafka: Kafka, tmp_path: Path) -> None:
     kafka.cluster.clock.advance(hours=23)
     (loaded,) = kafka.consume(topic)
     assert loaded.timestamp >= original.timestamp + 30 * 86_400_000
+
+
+def exported_values(kafka, count):
+    seed, _ = kafka.universe.run(export.export_seed(kafka._cluster, (), count))
+    return {topic.name: [(record.partition, int(record.value)) for record in topic.records] for topic in seed.topics}
+
+
+def seed_numbers(kafka, names, lengths):
+    """Write the numbers from 0 to each partition's length."""
+    records = [{"partition": at, "value": str(n)} for at, length in enumerate(lengths) for n in range(length)]
+    kafka.seed({"topics": {name: {"partitions": len(lengths), "records": records} for name in names}})
+
+
+def test_partitions_share_a_fetch_and_topics_share_their_offset_lookups():
+    names, lengths = [f"t{number:02}" for number in range(21)], [20, 0, 1, 3]
+    with simulated_kafka() as kafka:
+        seed_numbers(kafka, names, lengths)
+        counts = count_requests(kafka._cluster)
+        assert exported_values(kafka, 2) == {name: [(0, 18), (0, 19), (2, 0), (3, 1), (3, 2)] for name in names}
+        assert (counts["Fetch"], counts["ListOffsets"], counts["Metadata"]) == (21, 2 * 2, 1 + 2 + 21)
+
+
+@pytest.mark.parametrize("fault", ["lost connection", "omitted partition", "start before the log"])
+def test_a_topic_whose_shared_offsets_are_unusable_is_exported_whole(monkeypatch, fault):
+    async def faulty(*arguments, list_offsets=export.list_offsets, **options):
+        async for entry in list_offsets(*arguments, **options):
+            if (entry.topic, entry.partition) != ("b", 1):
+                yield entry
+            elif fault == "lost connection":
+                raise NoBroker("no broker could be reached")
+            elif fault == "start before the log":
+                yield entry._replace(number=entry.number or -1)
+
+    with simulated_kafka() as kafka:
+        seed_numbers(kafka, "abc", [1, 2])
+        monkeypatch.setattr(export, "list_offsets", faulty)
+        assert exported_values(kafka, 5) == {name: [(0, 0), (1, 0), (1, 1)] for name in "abc"}
