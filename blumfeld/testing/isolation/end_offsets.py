@@ -15,17 +15,20 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
 
 
-async def read_end_offsets(client: ClusterClient, *, skips_offline: bool) -> dict[TopicKey, dict[int, int]]:
-    """Return the end offsets by topic and partition, without internal topics and that of the schema registry.
+async def read_end_offsets(
+    client: ClusterClient, *, skips_offline: bool, skips_registry: bool = True
+) -> dict[TopicKey, dict[int, int]]:
+    """Return the end offsets by topic and partition, without internal topics.
 
-    A partition without a leader is awaited, unless `skips_offline` is true.
+    A partition without a leader is awaited, unless `skips_offline` is true. `skips_registry` omits the topic of the
+    schema registry.
     """
 
     async def attempt() -> dict[TopicKey, dict[int, int]]:
         keys: dict[str, TopicKey] = {}
         by_leader: dict[int, dict[str, list[int]]] = {}
         for topic in (await client.metadata()).topics:
-            if topic.name and not topic.is_internal and topic.name != SCHEMAS_TOPIC:
+            if topic.name and not topic.is_internal and not (skips_registry and topic.name == SCHEMAS_TOPIC):
                 keys[topic.name] = TopicKey(topic.name, topic.topic_id)
                 for partition in topic.partitions:
                     if partition.leader_id >= 0:

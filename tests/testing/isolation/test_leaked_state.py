@@ -8,6 +8,7 @@ import pytest
 from blumfeld.client.errors import ClientError
 from blumfeld.testing.isolation import leaked_state
 from blumfeld.testing.kafka import connection_of
+from tests.helpers.sent_requests import count_requests
 
 NOTHING = [{}, ([], {}), set(), set()]
 
@@ -51,14 +52,31 @@ def test_each_kind_of_leftover_has_a_line(suite):
     assert leaked_state.empty_topics(connection, {"gone", "half", "orders", "stock"}) == {"stock"}
 
 
-def test_the_topics_and_the_lines_have_limits(suite, monkeypatch):
-    monkeypatch.setattr(leaked_state, "MAX_TOPICS", 3)
+def test_every_topic_is_checked_with_the_same_requests(suite):
+    connection = connection_of(suite.raw)
+    counts = count_requests(connection.client)
+    leaked_state.find_leftovers(connection, {})
+    for_one_topic = counts.copy()
+    suite.raw.seed({"topics": [*(f"audit-{number}" for number in range(60)), "_schemas", "refunds"]})
+    initial = leaked_state.end_offsets(connection)
+    for topic in "_schemas", "refunds":
+        suite.raw.produce(topic, "one")
+    counts.clear()
+    lines, ends = leaked_state.find_leftovers(connection, initial)
+    assert lines == [
+        "topic _schemas had extra records: end offsets {0: 1} instead of {0: 0}",
+        "topic refunds had extra records: end offsets {0: 1} instead of {0: 0}",
+    ]
+    assert (len(ends), counts) == (63, for_one_topic)
+
+
+def test_the_lines_have_a_limit(suite, monkeypatch):
     for topic in "cba":
         suite.raw.topic(topic)
-    for limit, last in [(3, "topic c already existed, with end offsets {0: 0}"), (2, "and 1 more")]:
+    for limit, last in [(4, "topic orders already existed, with end offsets {0: 0}"), (3, "and 1 more")]:
         monkeypatch.setattr(leaked_state, "MAX_LINES", limit)
         lines, ends = leaked_state.find_leftovers(connection_of(suite.raw), {})
-        assert (len(lines), lines[-1], list(ends)) == (3, last, ["a", "b", "c"])
+        assert (len(lines), lines[-1], list(ends)) == (4, last, ["a", "b", "c", "orders"])
 
 
 def test_a_cluster_that_cannot_be_asked_has_no_leftovers(suite, monkeypatch):
