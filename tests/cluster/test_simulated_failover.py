@@ -15,7 +15,7 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.share_acknowledge import ShareAcknowledgeRequest
 from blumfeld.protocol.messages.share_fetch import ShareFetchRequest
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
-from blumfeld.testing.simulation import World, simulated
+from blumfeld.testing.simulation import SimulatedCluster, Universe, World, simulated
 from tests.helpers.waiting import until
 from tests.sim.universe.share_consumer import ACCEPT, SHARERS, reset_to_earliest
 
@@ -55,6 +55,28 @@ async def test_dead_leader_stays_in_metadata_until_after_the_leader_change(world
     began_at = {state: next(samples)[1] for state, samples in groupby(observed, lambda sample: sample[0])}
     assert list(began_at) == [(True, True), (False, True), (False, False)]
     assert began_at[False, False] - began_at[False, True] == pytest.approx(2 * LEADER_CHECK_S, abs=0.1)
+
+
+@pytest.mark.parametrize("fault", ["kill", "cut_power", "pause"])
+@pytest.mark.parametrize(("interval_ms", "session_ms"), [(2000, 9000), (250, 750)])
+def test_broker_accepts_every_write_while_no_controller_responds(fault, interval_ms, session_ms):
+    """An attempt to connect to a silent controller takes longer than a heartbeat interval, and is not a pause."""
+    universe = Universe(0)
+    properties = {"broker.heartbeat.interval.ms": str(interval_ms), "broker.session.timeout.ms": str(session_ms)}
+    cluster = SimulatedCluster(universe, controllers=1, properties=properties)
+    broker, controller = cluster.nodes.values()
+
+    async def main():
+        await cluster.start()
+        getattr(controller.host, fault)()
+        for _ in range(150):
+            await asyncio.sleep(0.1)
+            assert broker.node.broker.broker.may_accept_writes(), universe.event_log()
+
+    try:
+        universe.run(main())
+    finally:
+        universe.close()
 
 
 class ShareMember:
