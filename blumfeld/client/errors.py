@@ -2,7 +2,7 @@
 
 - ClientError: the base class.
 - RequestFailed: the broker returned an error code. Its subclass Rebalanced reports an offset commit that failed because
-  the group has rebalanced.
+  the group has rebalanced, and NoController a request that no active controller has answered.
 - CorruptRecords: a fetched batch is damaged.
 - NoKafka: the server does not speak the Kafka protocol.
 - NoBroker: no suitable broker could be reached. Its subclass OutOfReach reports an unreachable advertised address.
@@ -33,6 +33,7 @@ __all__ = [
     "HandshakeFailed",
     "LoginFailed",
     "NoBroker",
+    "NoController",
     "NoKafka",
     "NodeConnectionError",
     "OutOfReach",
@@ -43,6 +44,7 @@ __all__ = [
     "UnsupportedByPeer",
     "WrongCluster",
     "check",
+    "is_authentication_error",
     "no_such_partition",
 ]
 
@@ -62,6 +64,16 @@ class RequestFailed(ClientError):
 
 class Rebalanced(RequestFailed):
     """An offset commit failed because the group has rebalanced. The next `poll` updates the assignment."""
+
+
+class NoController(RequestFailed):
+    """A broker responds, but no active controller has answered the request that it had to forward."""
+
+    def __init__(self, what: str) -> None:
+        cause = (
+            "no active controller responded. The quorum has a leader only while a majority of its voters is running."
+        )
+        super().__init__(ErrorCode.REQUEST_TIMED_OUT, what, cause)
 
 
 class CorruptRecords(ClientError):
@@ -89,9 +101,16 @@ class NoBroker(ClientError):
 class OutOfReach(NoBroker):
     """The cluster is reachable, but the required broker cannot be reached at its advertised address."""
 
+    node_id = -1
+
 
 class WrongCluster(ClientError):
     """A request was not sent, because the broker at an advertised address belongs to another cluster."""
+
+
+def is_authentication_error(error: Exception) -> bool:
+    """Return whether an error is a failed TLS handshake or login, or was caused by one."""
+    return any(isinstance(each, HandshakeFailed | LoginFailed) for each in (error, error.__cause__))
 
 
 def no_such_partition(topic: str, partition: int, known: Collection[int]) -> ValueError:

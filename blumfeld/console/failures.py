@@ -29,6 +29,7 @@ _MISSING: Final = {
     ErrorCode.RESOURCE_NOT_FOUND,
     ErrorCode.TRANSACTIONAL_ID_NOT_FOUND,
 }
+_OFFLINE: Final = {ErrorCode.LEADER_NOT_AVAILABLE, ErrorCode.COORDINATOR_NOT_AVAILABLE}
 _FORBIDDEN: Final = {
     ErrorCode.TOPIC_AUTHORIZATION_FAILED,
     ErrorCode.GROUP_AUTHORIZATION_FAILED,
@@ -58,7 +59,10 @@ def describe_error(error: Exception, servers: str) -> Failure:
     if isinstance(error, WrongCluster):
         return Failure(HTTPStatus.BAD_GATEWAY, "The advertised address belongs to another cluster", str(error))
     if isinstance(error, OutOfReach):
-        hint = "If the broker is running, check that its advertised.listeners address is reachable from the console."
+        hint = (
+            "The broker may have stopped; without an active controller, the cluster keeps listing it. If it is "
+            "running, check that its advertised.listeners address is reachable from the console."
+        )
         return Failure(HTTPStatus.BAD_GATEWAY, "Broker unreachable", str(error), hint)
     if isinstance(error, NoBroker | NoKafka) and isinstance(error.__cause__, Closed):
         hint = (
@@ -79,6 +83,9 @@ def describe_error(error: Exception, servers: str) -> Failure:
     if isinstance(error, RequestFailed) and error.code in _FORBIDDEN:
         hint = "Add an ACL that allows this operation for the user that the console authenticates as."
         return Failure(HTTPStatus.FORBIDDEN, "Not authorized", str(error), hint)
+    if isinstance(error, RequestFailed) and error.code in _OFFLINE:
+        hint = "A broker may be down. This page reloads automatically."
+        return Failure(HTTPStatus.SERVICE_UNAVAILABLE, "A part of the cluster is unavailable", str(error), hint)
     if isinstance(error, UnsupportedByPeer):
         return Failure(HTTPStatus.NOT_IMPLEMENTED, "The cluster's version does not support this operation", str(error))
     if isinstance(error, RequestFailed):

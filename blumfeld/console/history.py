@@ -21,6 +21,7 @@ GROWTH_POINTS: Final = 5
 """The number of samples from which lag growth is computed. They span about one minute."""
 MAX_GAP_S: Final = 90.0
 """The largest interval between two samples that the chart connects with a line."""
+_UNKNOWN: Final = -1
 WIDTH: Final = 600
 HEIGHT: Final = 60
 """The chart's size in SVG units. Pages stretch it to fit."""
@@ -68,7 +69,7 @@ class LagHistory:
         self._lags: dict[str, array[int]] = {}
         """The lag samples of each group. Every group's last sample was taken at the most recent sampling time."""
 
-    def add(self, now_s: float, lags: Mapping[str, int]) -> None:
+    def add(self, now_s: float, lags: Mapping[str, int | None]) -> None:
         """Record the current lag of each group, and drop the groups that are not in `lags`."""
         is_next = len(self._times) < 2 or self._times[-1] - self._times[-2] >= STEP_S
         if not is_next:
@@ -79,22 +80,25 @@ class LagHistory:
             points = updated[group] = self._lags.get(group) or array("q")
             if points and not is_next:
                 points.pop()
-            points.append(lag)
+            points.append(_UNKNOWN if lag is None else lag)
             if len(points) > MAX_POINTS:
                 del points[0]
         self._lags = updated
 
     def samples(self, group: str) -> Points:
-        """Return the lag samples of a group, oldest first."""
+        """Return the known lag samples of a group, oldest first."""
         lags = self._lags.get(group, ())
-        return list(zip(list(self._times)[len(self._times) - len(lags) :], lags, strict=True))
+        times = list(self._times)[len(self._times) - len(lags) :]
+        return [(time, lag) for time, lag in zip(times, lags, strict=True) if lag != _UNKNOWN]
 
     def growth(self, group: str) -> float | None:
-        """Return a group's recent lag growth in records per second, or None if it has fewer than two samples."""
+        """Return a group's recent lag growth in records per second, or None if that is unknown."""
         lags = self._lags.get(group)
         if lags is None or len(lags) < 2:
             return None
         first = -min(GROWTH_POINTS, len(lags))
+        if _UNKNOWN in (lags[first], lags[-1]):
+            return None
         return (lags[-1] - lags[first]) / max(self._times[-1] - self._times[first], 1e-9)
 
 

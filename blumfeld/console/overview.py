@@ -4,11 +4,11 @@ The overview has three parts besides the metadata: offsets, sizes and groups. Ea
 then cached for ten times as long as a fetch takes. The load on the brokers therefore stays low even with thousands of
 topics. No refresh runs while no page is open. Metadata is fetched in every refresh, so a failed broker shows up
 promptly. Pages render the cached data immediately: a value is None until it has been fetched, and `gaps` lists the
-parts that could not be fetched.
+parts that could not be fetched. An offset or size that a refresh does not get is unknown, and so is each total of it.
 
 The overview has its own connections, so page requests never wait behind a refresh.
 
-Invariant: cached data is kept while brokers are unreachable; `failure` holds the error and `age_s` the data's age.
+Invariant: cached data is kept while no broker is reachable; `failure` holds the error and `age_s` the data's age.
 """
 
 from __future__ import annotations
@@ -16,15 +16,17 @@ from __future__ import annotations
 import asyncio
 import logging
 from array import array
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from blumfeld.client.admin.bulk_queries import PartitionValue, TopicPartitions, list_offsets, sizes
+from blumfeld.client.admin.gaps import Gaps
+from blumfeld.client.admin.group_report import GroupReport, ReportedGroup
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
-from blumfeld.client.groups import Groups, Summary
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.console.failures import CLUSTER_ERRORS
@@ -93,8 +95,8 @@ class Topic:
     last_end_sample: tuple[float, int] | None = None
     """The previous measurement from which the produce rate is computed: its time and the sum of the end offsets."""
     lag: int | None = None
-    """The largest lag of any group on this topic, or None if no group consumes it."""
-    readers: list[Summary] = field(default_factory=list)
+    """The largest lag of any group on this topic, or None if that is unknown or no group consumes it."""
+    readers: list[ReportedGroup] = field(default_factory=list)
     """The groups that have a committed offset or an assignment in this topic."""
 
     @property
@@ -162,8 +164,14 @@ class Overview:
         self.leaderless = 0
         self.under_replicated = 0
         """The number of under-replicated partitions in the cluster."""
-        self.groups: dict[str, Summary] | None = None
+        self.groups: dict[str, ReportedGroup] | None = None
         """The groups by ID, or None until they have been fetched."""
+        self.has_all_groups = False
+        """Whether `groups` has the groups of every coordinator."""
+        self.group_gaps: list[str] = []
+        """A sentence about each group or lag that the last refresh could not read."""
+        self.silent_brokers: list[int] = []
+        """The brokers that the metadata lists, but that do not accept a connection."""
         self.history = LagHistory()
         self.progress = Progress()
         self.failure: Exception | None = None
@@ -321,24 +329,19 @@ class Overview:
     async def _refresh_offsets(self) -> None:
         """Fetch the start and end offsets, and update each topic's record count and produce rate."""
 
-        def ends(topic: Topic, partition: int, offset: int) -> None:
-            topic.ends[partition] = offset
-
-        def starts(topic: Topic, partition: int, offset: int) -> None:
-            topic.starts[partition] = offset
-
         topics = self.topics
-        failures = [
-            *await self._query_leaders(
-                lambda broker, led_partitions: list_offsets(self._batch_client, broker, led_partitions, EARLIEST),
-                starts,
-            ),
-            *await self._query_leaders(
-                lambda broker, led_partitions: list_offsets(self._batch_client, broker, led_partitions, LATEST), ends
-            ),
-        ]
+        starts, ends = ({name: array("q", [-1]) * topic.partitions for name, topic in topics.items()} for _ in range(2))
+
+        async def query(timestamp: int, offsets: dict[str, array[int]]) -> list[BaseException]:
+            def store(topic: Topic, partition: int, offset: int) -> None:
+                offsets[topic.name][partition] = offset
+
+            return await self._query_leaders(partial(list_offsets, self._batch_client, timestamp=timestamp), store)
+
+        failures = [*await query(EARLIEST, starts), *await query(LATEST, ends)]
         now = self._clock.monotonic()
-        for topic in topics.values():
+        for name, topic in topics.items():
+            topic.starts, topic.ends = starts[name], ends[name]
             if min(topic.ends, default=0) < 0 or min(topic.starts, default=0) < 0:
                 topic.records = topic.rate = topic.last_end_sample = None
                 continue
@@ -354,40 +357,50 @@ class Overview:
             raise failures[0]
 
     async def _refresh_sizes(self) -> None:
-        totals = dict.fromkeys(self.topics, 0)
+        found: dict[str, list[int]] = {name: [] for name in self.topics}
 
         def add(topic: Topic, _: int, number: int) -> None:
-            totals[topic.name] += number
+            found[topic.name].append(number)
 
         topics = self.topics
         failures = await self._query_leaders(
             lambda broker, led_partitions: sizes(self._batch_client, broker, led_partitions), add
         )
+        for name, topic in topics.items():
+            topic.size = sum(found[name]) if len(found[name]) == topic.partitions else None
         if failures:
             raise failures[0]
-        for name, topic in topics.items():
-            topic.size = totals[name]
 
     async def _refresh_groups(self) -> None:
         """Fetch the groups and update the lag of each group and topic."""
 
-        def end(name: str, partition: int) -> int | None:
-            topic = self.topics.get(name)
-            if topic is None or partition >= topic.partitions or topic.ends[partition] < 0:
-                return None
-            return topic.ends[partition]
+        gaps = Gaps(self._batch_client, RETRY_TIMEOUT_S)
 
-        found = await Groups(self._batch_client).summaries(end)
+        def known_ends(partitions: Collection[tuple[str, int]]) -> dict[tuple[str, int], int | None]:
+            ends: dict[tuple[str, int], int | None] = {}
+            for name, index in partitions:
+                if (topic := self.topics.get(name)) is not None and index < topic.partitions:
+                    ends[name, index] = topic.ends[index] if topic.ends[index] >= 0 else None
+                    if topic.ends[index] < 0:
+                        gaps.note_unanswered("the end offset", {(name, index): topic.leaders[index]})
+            return ends
+
+        report = GroupReport(gaps)
+        found = await report.summaries(known_ends=known_ends)
+        self.has_all_groups, self.group_gaps = report.is_complete, gaps.lines()
+        self.silent_brokers = sorted(gaps.silent_brokers)
         self.groups = {group.group_id: replace(group, committed={}) for group in found}  # pages need no offsets
-        self.history.add(self._clock.monotonic(), {group.group_id: group.lag for group in found})
+        self.history.add(self._clock.monotonic(), {group.group_id: group.known_lag() for group in found})
         await self.progress.refresh(self._batch_client, found, self.topics)
-        readers: dict[str, list[Summary]] = {}
+        readers: dict[str, list[ReportedGroup]] = {}
         for group in self.groups.values():
             for name in group.topics:
                 readers.setdefault(name, []).append(group)
         for name, topic in self.topics.items():
             topic.readers = readers.get(name, [])
-            topic.lag = max((group.lags[name] for group in topic.readers if name in group.lags), default=None)
+            lags = [group.known_lag([name]) for group in topic.readers if name in group.lags]
+            is_known = report.is_complete and None not in lags
+            topic.lag = max((lag or 0 for lag in lags), default=None) if is_known else None
 
 
 def _topic(found: MetadataResponse.Topic, before: Topic | None) -> Topic:
@@ -417,4 +430,7 @@ def _topic(found: MetadataResponse.Topic, before: Topic | None) -> Topic:
         topic.records, topic.size = before.records, before.size
         topic.rate, topic.last_end_sample = before.rate, before.last_end_sample
         topic.lag, topic.readers = before.lag, before.readers
+        for index in (index for index, leader in enumerate(leaders) if leader < 0) if topic.leaderless else ():
+            topic.starts[index] = topic.ends[index] = -1
+            topic.records = topic.size = topic.rate = None
     return topic

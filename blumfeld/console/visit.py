@@ -11,6 +11,7 @@ from urllib.parse import quote, unquote
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
 from blumfeld.client.admin.acls import Operation
+from blumfeld.client.admin.gaps import Gaps
 from blumfeld.console.failures import CLUSTER_ERRORS
 from blumfeld.console.forms import Form
 from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest
@@ -46,6 +47,8 @@ class Visit:
         """The submitted form, which is empty for a GET request."""
         self.failure: Failure | None = None
         """The error to show above the page's content, if any."""
+        self.gaps: list[str] = []
+        """A sentence about each part of the page that could not be read."""
         self._cookie = request.cookies.get(console.auth.cookie, "")
 
     # --- The request ---
@@ -137,6 +140,17 @@ class Visit:
         All browsers share the cache, so pages that refresh themselves should load their data through this method.
         """
         return await self.console.cache.get(key, load)
+
+    async def report(self, key: Hashable, load: Callable[[Gaps], Awaitable[T]]) -> T:
+        """Return a result as `cached` does, from lookups that may leave gaps. The page lists them."""
+
+        async def load_with_gaps() -> tuple[T, list[str]]:
+            gaps = Gaps(self.cluster, self.cluster.timeout_s)
+            return await load(gaps), gaps.lines()
+
+        result, lines = await self.cached(key, load_with_gaps)
+        self.gaps += [line for line in lines if line not in self.gaps]
+        return result
 
     def invalidate(self) -> None:
         """Invalidate all cached data, so that the next page shows a change to the cluster."""

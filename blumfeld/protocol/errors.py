@@ -41,7 +41,7 @@ class ErrorCode(IntEnum):
     )
     UNKNOWN_TOPIC_OR_PARTITION = 3, "This broker has no such topic or partition.", True
     INVALID_FETCH_SIZE = 4, "The fetch size is not valid."
-    LEADER_NOT_AVAILABLE = 5, "The partition has no leader at the moment; one is being elected.", True
+    LEADER_NOT_AVAILABLE = 5, "The partition has no leader. It gets one when an in-sync replica is running.", True
     NOT_LEADER_OR_FOLLOWER = 6, "This broker is not the partition's leader or does not host the partition.", True
     REQUEST_TIMED_OUT = 7, "The request timed out.", True
     BROKER_NOT_AVAILABLE = 8, "The broker is not available."

@@ -14,7 +14,7 @@ from blumfeld.client.errors import ClientError, NodeConnectionError
 from blumfeld.console import texts
 
 if TYPE_CHECKING:
-    from blumfeld.client.cluster import ClusterClient
+    from blumfeld.client.admin.gaps import Gaps
     from blumfeld.protocol.messages.metadata import MetadataResponse
 
 
@@ -24,9 +24,9 @@ class TopicUsage:
     def __init__(self) -> None:
         self._starts, self._ends, self._sizes = (dict[tuple[str, int], int]() for _ in range(3))
 
-    async def read(self, cluster: ClusterClient, topics: Sequence[MetadataResponse.Topic]) -> TopicUsage:
+    async def read(self, gaps: Gaps, topics: Sequence[MetadataResponse.Topic]) -> TopicUsage:
         """Ask each leader once about the partitions of `topics`. A leader that fails leaves its values unknown."""
-        cluster, led = cluster.with_timeouts(0, TIMEOUT_MS), dict[int, dict[str, list[int]]]()
+        cluster, led = gaps.cluster.with_timeouts(0, TIMEOUT_MS), dict[int, dict[str, list[int]]]()
         for topic in topics:
             for each in topic.partitions:
                 led.setdefault(each.leader_id, {}).setdefault(topic.name or "", []).append(each.partition_index)
@@ -42,6 +42,8 @@ class TopicUsage:
                     values.update({(name, index): number async for name, index, number in query})
 
         await asyncio.gather(*(ask(leader) for leader in led if leader >= 0))
+        leaders = {(t.name or "", each.partition_index): each.leader_id for t in topics for each in t.partitions}
+        gaps.note_unanswered("the offsets", {key: node for key, node in leaders.items() if key not in self._ends})
         return self
 
     def cells(self, topic: str, indexes: Sequence[int]) -> tuple[int | str, str]:

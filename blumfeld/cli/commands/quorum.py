@@ -9,11 +9,11 @@ import click
 
 from blumfeld.cli.common.output import EMPTY_CELL, json_option, show
 from blumfeld.cli.common.session import client_command
+from blumfeld.client.admin.nodes import request_quorum
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import check
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.internal_topics import METADATA_TOPIC
-from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
+from blumfeld.protocol.messages.describe_quorum import DescribeQuorumResponse
 from blumfeld.protocol.primitives import uuid_to_text
 
 if TYPE_CHECKING:
@@ -94,11 +94,8 @@ async def command(cluster: ClusterClient, add: tuple[int, str, int] | None, remo
 
 async def describe_quorum(cluster: ClusterClient) -> DescribeQuorumResponse:
     """Return the DescribeQuorum response, retrying while the quorum has no leader."""
-    topic = DescribeQuorumRequest.Topic
-    request_topic = topic(topic_name=METADATA_TOPIC, partitions=[topic.Partition(partition_index=0)])
     for backoff_s in (*[RETRY_BACKOFF_S] * MAX_RETRIES, 0.0):
-        response = await cluster.any_broker(DescribeQuorumRequest(topics=[request_topic]))
-        check(response.error_code, "describing the quorum", response.error_message)
+        response = await request_quorum(cluster)
         partition = response.topics[0].partitions[0]
         if partition.error_code != ErrorCode.NOT_LEADER_OR_FOLLOWER or not backoff_s:
             break

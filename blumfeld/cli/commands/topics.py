@@ -19,12 +19,14 @@ from blumfeld.cli.admin.config_changes import (
 from blumfeld.cli.admin.topic_deletion import confirm_deletion
 from blumfeld.cli.admin.topic_usage import TopicUsage
 from blumfeld.cli.commands.completion import complete_topics as topics_like
+from blumfeld.cli.common.gap_output import print_gaps
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
 from blumfeld.cli.common.option_values import parse_timestamp
 from blumfeld.cli.common.output import json_option, show
 from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option, explain_client_error
 from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
+from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import RequestFailed
 from blumfeld.env.times import iso_utc
@@ -74,7 +76,8 @@ async def list_topics(cluster: ClusterClient, as_json: bool, internal: bool) -> 
       blumfeld topics list --internal
     """
     topics = [topic for topic in (await cluster.metadata()).topics if internal or not topic.is_internal]
-    usage = await TopicUsage().read(cluster, topics) if sys.stdout.isatty() and not as_json else None
+    gaps = Gaps(cluster)
+    usage = await TopicUsage().read(gaps, topics) if sys.stdout.isatty() and not as_json else None
     show(
         [
             (
@@ -90,6 +93,7 @@ async def list_topics(cluster: ClusterClient, as_json: bool, internal: bool) -> 
         headings={"replicas": "replication factor"},
         empty_message="No topics found. Create one with `blumfeld topics create NAME`, or by producing to it.",
     )
+    await print_gaps(gaps)
 
 
 @command.command("create")

@@ -16,19 +16,27 @@ def main(arguments: Sequence[str]) -> int:
     parser = ToolParser("kafka-broker-api-versions")
     parser.add_bootstrap()
 
-    async def show(cluster: ClusterClient) -> None:
+    async def show(cluster: ClusterClient) -> int:
         import blumfeld
+        from blumfeld.cli.common.gap_output import print_gaps
+        from blumfeld.client.admin.gaps import Gaps
         from blumfeld.protocol.keys import ApiKey
         from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
 
-        for broker in (await cluster.retry(cluster.metadata)).brokers:
-            request = ApiVersionsRequest(client_software_name="blumfeld", client_software_version=blumfeld.__version__)
-            served = (await cluster.broker(broker.node_id, request)).api_keys
+        gaps = Gaps(cluster, retry_s=0)  # health checks run this tool
+        request = ApiVersionsRequest(client_software_name="blumfeld", client_software_version=blumfeld.__version__)
+        brokers = (await cluster.retry(cluster.metadata)).brokers
+        responses = await gaps.from_brokers("API versions", lambda node: gaps.cluster.broker(node, request))
+        for broker in brokers:
+            if (response := responses.get(broker.node_id)) is None:
+                continue
+            served = response.api_keys
             names = {api.api_key: ApiKey(api.api_key).name.title().replace("_", "") for api in served}
             node = f"{broker.host}:{broker.port} (id: {broker.node_id} rack: {broker.rack or 'null'} isFenced: false)"
             versions = ",\n\t".join(
                 f"{names[a.api_key]}({a.api_key}): {a.min_version} to {a.max_version}" for a in served
             )
             print(f"{node} -> (\n\t{versions}\n)")
+        return await print_gaps(gaps)
 
     return run_with_client(parser.parse(arguments), show)

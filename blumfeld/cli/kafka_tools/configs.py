@@ -5,12 +5,15 @@ from __future__ import annotations
 import re
 from argparse import ArgumentTypeError, Namespace
 from collections.abc import Mapping, Sequence
+from functools import partial
 
+from blumfeld.cli.common.gap_output import print_gaps
 from blumfeld.cli.kafka_tools.common import SingleValue, ToolParser, run_with_client
 from blumfeld.client.admin import quotas, users
 from blumfeld.client.admin.configs import EVERY_BROKER, ConfigResourceType, Configs, ConfigSource
+from blumfeld.client.admin.gaps import Gaps
+from blumfeld.client.admin.group_report import GroupReport
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.groups import Groups
 from blumfeld.config.properties import parse_properties
 from blumfeld.launch.text_files import read_text_file
 from blumfeld.security.sasl.scram import MAX_ITERATIONS, MIN_ITERATIONS
@@ -67,14 +70,15 @@ def main(arguments: Sequence[str]) -> int:
     except ValueError as error:
         parser.error(str(error))
 
-    async def work(cluster: ClusterClient) -> None:
+    async def work(cluster: ClusterClient) -> int:
         kind, name = next(iter(entities.items()))
         if options.action == "alter":
             await _alter(cluster, entities, changes)
         elif kind in _RESOURCES:
-            await _describe_resources(cluster, kind, name, show_all=options.all)
+            return await _describe_resources(cluster, kind, name, show_all=options.all)
         else:
             await _describe_clients(cluster, entities)
+        return 0
 
     return run_with_client(options, work)
 
@@ -188,22 +192,31 @@ async def _alter_credentials(cluster: ClusterClient, user: str, changes: Mapping
         await users.set_password(cluster, user, password, mechanism, iterations=iterations)
 
 
-async def _existing(cluster: ClusterClient, kind: str) -> list[str]:
+async def _existing(cluster: ClusterClient, gaps: Gaps, kind: str, wanted: str | None) -> list[str]:
     if kind == "groups":
-        return sorted(group.group_id for group in await Groups(cluster).listed())
-    metadata = await cluster.retry(cluster.metadata)
+        if wanted is not None:  # a group that is found at once need not wait for the other coordinators
+            listed = await GroupReport(Gaps(cluster, retry_s=0)).listed()
+            if any(group.group_id == wanted for group in listed):
+                return [wanted]
+        return sorted(group.group_id for group in await GroupReport(gaps).listed())
+    metadata = await gaps.retry(gaps.cluster.metadata)
     if kind == "topics":
         return sorted(topic.name or "" for topic in metadata.topics)
     return [*map(str, sorted(broker.node_id for broker in metadata.brokers)), DEFAULT_ENTITY]
 
 
-async def _describe_resources(cluster: ClusterClient, kind: str, wanted: str | None, *, show_all: bool) -> None:
-    existing = await _existing(cluster, kind)
+async def _describe_resources(cluster: ClusterClient, kind: str, wanted: str | None, *, show_all: bool) -> int:
+    gaps = Gaps(cluster)
+    existing = await _existing(cluster, gaps, kind, wanted)
     for name in existing if wanted is None else [wanted]:
         settings = []
         if name in existing or show_all or kind == "groups":  # a group can have configs before it exists
-            settings = [s for s in await Configs(cluster).describe(_RESOURCES[kind], name) if s.is_own or show_all]
-        if name not in existing and not settings:
+            describe = partial(Configs(gaps.cluster).describe, _RESOURCES[kind], name)
+            if (found := await gaps.attempt(f"the configs of {kind[:-1]} {name}", describe)) is None:
+                continue
+            settings = [setting for setting in found if setting.is_own or show_all]
+        may_be_unlisted = kind == "groups" and gaps.lines()
+        if name not in existing and not settings and not may_be_unlisted:
             print(f"The {kind[:-1]} '{name}' doesn't exist and doesn't have dynamic config.")
         elif name == DEFAULT_ENTITY:
             print(f"Default configs for {kind} in the cluster are:")
@@ -216,6 +229,7 @@ async def _describe_resources(cluster: ClusterClient, kind: str, wanted: str | N
             )
             sensitive = str(setting.is_secret).lower()
             print(f"  {setting.name}={_text(setting.value)} sensitive={sensitive} synonyms={{{synonyms}}}")
+    return await print_gaps(gaps)
 
 
 def _text(value: str | None) -> str:

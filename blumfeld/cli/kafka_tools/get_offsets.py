@@ -52,7 +52,8 @@ def _rules(options: Namespace) -> list[tuple[re.Pattern[str], Container[int]]]:
 
 
 async def _print_offsets(cluster: ClusterClient, options: Namespace) -> None:
-    from blumfeld.client.admin.partition_offsets import offsets_or_errors
+    from blumfeld.client.admin.gaps import Gaps
+    from blumfeld.client.admin.partition_offsets import offsets_of_leader
     from blumfeld.client.admin.topology import describe_partitions
 
     if options.time not in _TIMES and not re.fullmatch(r"-[1-5]|\d{1,18}", options.time):
@@ -66,8 +67,9 @@ async def _print_offsets(cluster: ClusterClient, options: Namespace) -> None:
     ]
     if not partitions:
         raise ValueError("no partition matches the options. List the topics with kafka-topics --list.")
-    results = await offsets_or_errors(cluster, partitions, time)
-    for key in sorted(partitions, key=str):  # Kafka puts partition 10 before 2
+    gaps = Gaps(cluster)
+    results = await gaps.ask_leaders(partitions, lambda node, led: offsets_of_leader(gaps.cluster, node, led, time))
+    for key in sorted(results, key=str):  # Kafka puts partition 10 before 2
         if isinstance(result := results[key], Exception):
             print(f"Skip getting offsets for topic-partition {key} due to error: {result}", file=sys.stderr)
         elif result >= 0:

@@ -8,10 +8,12 @@ up to a byte limit.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from blumfeld.client.admin.bulk_queries import list_offsets
+from blumfeld.client.admin.group_report import GroupReport
+from blumfeld.client.admin.partition_offsets import end_offsets
 from blumfeld.client.admin.share_groups import positions
 from blumfeld.client.consumer.consumer import LATEST
 from blumfeld.client.groups import SHARE, Groups
@@ -21,6 +23,7 @@ from blumfeld.protocol.messages.fetch import FetchRequest
 from blumfeld.protocol.offsets import consumer_lag
 
 if TYPE_CHECKING:
+    from blumfeld.client.admin.gaps import Gaps
     from blumfeld.client.cluster import ClusterClient
 
 MAX_TIMESTAMP_LOOKUPS: Final = 100
@@ -69,8 +72,26 @@ async def partition_lags(
     return await cluster.retry(lambda: _read_lags(cluster, group_id, kind, extra))
 
 
+async def reported_lags(gaps: Gaps, group_id: str, kind: str) -> tuple[list[PartitionLag], set[_Partition]]:
+    """Return a group's lag per partition, and the partitions whose end offset is a gap. No election is awaited."""
+    ends: dict[_Partition, int | None] = {}
+
+    async def available(partitions: Collection[_Partition]) -> set[_Partition]:
+        ends.update(await end_offsets(gaps, partitions, awaits_election=False))
+        GroupReport(gaps).note_deleted(group_id, [key for key in partitions if key not in ends])
+        return {key for key, end in ends.items() if end is not None}
+
+    subject = f"the offsets of group {group_id}"
+    lags = await gaps.attempt(subject, lambda: _read_lags(gaps.cluster, group_id, kind, (), available))
+    return lags or [], {key for key, end in ends.items() if end is None}
+
+
 async def _read_lags(
-    cluster: ClusterClient, group_id: str, kind: str, extra_partitions: Iterable[_Partition]
+    cluster: ClusterClient,
+    group_id: str,
+    kind: str,
+    extra_partitions: Iterable[_Partition],
+    available: Callable[[Collection[_Partition]], Awaitable[Collection[_Partition]]] | None = None,
 ) -> list[PartitionLag]:
     share_positions = {(p.topic, p.partition): p for p in (await positions(cluster, group_id) if kind == SHARE else ())}
     committed = (
@@ -79,7 +100,7 @@ async def _read_lags(
         else await _committed(cluster, group_id, kind)
     )
     group_offsets = dict.fromkeys(extra_partitions, -1) | committed
-    leaders = await _leaders(cluster, group_offsets)
+    leaders = await _leaders(cluster, group_offsets if available is None else await available(group_offsets))
     ends, stable = await asyncio.gather(
         _end_offsets(cluster, leaders, is_stable=False), _end_offsets(cluster, leaders, is_stable=True)
     )

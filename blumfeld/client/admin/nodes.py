@@ -5,14 +5,17 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from blumfeld.client.errors import check
+from blumfeld.client.errors import ClientError, NoController, NodeConnectionError, check
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.internal_topics import METADATA_TOPIC
 from blumfeld.protocol.messages.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
-from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
+from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
+
+PROBE_TIMEOUT_MS = 3_000
+"""How long a broker or the controller may take to show that it is running."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,16 +42,33 @@ class Quorum:
     replicas: list[Replica]
 
 
-async def quorum(cluster: ClusterClient) -> Quorum:
-    """Describe the metadata quorum. Raise UnsupportedByPeer if the cluster does not support DescribeQuorum."""
-    topic_type = DescribeQuorumRequest.Topic
+async def request_quorum(cluster: ClusterClient) -> DescribeQuorumResponse:
+    """Send DescribeQuorum once. Raise NoController if it times out, at the client or at the broker."""
+    topic_type, what = DescribeQuorumRequest.Topic, "describing the metadata quorum"
     request = DescribeQuorumRequest(
         topics=[topic_type(topic_name=METADATA_TOPIC, partitions=[topic_type.Partition(partition_index=0)])]
     )
+    response = await cluster.controller(request, what)
+    if response.error_code == ErrorCode.REQUEST_TIMED_OUT:
+        raise NoController(what)
+    check(response.error_code, what, response.error_message)
+    return response
+
+
+async def lacks_controller(cluster: ClusterClient) -> bool:
+    """Return whether a broker responds, but no active controller does. Nothing then fences a dead broker."""
+    try:
+        await request_quorum(cluster.with_timeouts(0, PROBE_TIMEOUT_MS))
+    except (ClientError, NodeConnectionError) as error:
+        return isinstance(error, NoController)
+    return False
+
+
+async def quorum(cluster: ClusterClient) -> Quorum:
+    """Describe the metadata quorum. Raise UnsupportedByPeer if the cluster does not support DescribeQuorum."""
 
     async def attempt() -> Quorum:
-        response = await cluster.any_broker(request)
-        check(response.error_code, "describing the metadata quorum", response.error_message)
+        response = await request_quorum(cluster)
         partition = response.topics[0].partitions[0]
         check(partition.error_code, "describing the metadata quorum", partition.error_message)
         end = max((replica.log_end_offset for replica in partition.current_voters), default=0)

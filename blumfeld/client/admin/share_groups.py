@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.client.errors import check
+from blumfeld.client.errors import NoBroker, NodeConnectionError, check
 from blumfeld.protocol.messages.describe_share_group_offsets import (
     IN_DELIVERY_TAG,
     DescribeShareGroupOffsetsRequest,
@@ -56,7 +56,7 @@ async def positions(cluster: ClusterClient, group_id: str) -> list[Position]:
         group_positions = (await positions_of(cluster, await cluster.coordinator(group_id), [group_id]))[group_id]
         by_leader: dict[int, dict[str, list[int]]] = {}
         for topic in {position.topic for position in group_positions}:
-            for partition in (await cluster.topic(topic)).partitions:
+            for partition in (await cluster.topic(topic, leading=())).partitions:
                 by_leader.setdefault(partition.leader_id, {}).setdefault(topic, []).append(partition.partition_index)
         delivering: dict[tuple[str, int], int] = {}
         for counts in await asyncio.gather(
@@ -74,7 +74,10 @@ async def _acquired_counts(
     group_type = DescribeShareGroupOffsetsRequest.Group
     request_topics = [group_type.Topic(topic_name=name, partitions=indexes) for name, indexes in topics.items()]
     request = DescribeShareGroupOffsetsRequest(groups=[group_type(group_id=group_id, topics=request_topics)])
-    response = await cluster.broker(node, request)
+    try:
+        response = await cluster.broker(node, request)
+    except (NoBroker, NodeConnectionError):  # there is no leader, or it is down, so the counts stay unknown
+        return {}
     parts = ((topic.topic_name, partition) for topic in response.groups[0].topics for partition in topic.partitions)
     tagged_counts = {
         (name, partition.partition_index): (partition.unknown_tagged_fields or {}).get(IN_DELIVERY_TAG)

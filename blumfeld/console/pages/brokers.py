@@ -8,9 +8,10 @@ from typing import NamedTuple
 from starlette.responses import Response
 
 from blumfeld.client.admin.configs import ConfigResourceType
+from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.admin.nodes import Quorum, Replica, describe_log_dirs, quorum
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.errors import UnsupportedByPeer
+from blumfeld.client.errors import NoBroker, NodeConnectionError, UnsupportedByPeer
 from blumfeld.console import texts
 from blumfeld.console.events import recent_events
 from blumfeld.console.failures import CLUSTER_ERRORS
@@ -29,6 +30,7 @@ class Disks(NamedTuple):
 
     total: int | None = None
     free: int | None = None
+    has_responded: bool = True
 
 
 MAX_VOLUME_BYTES = 1 << 60
@@ -39,16 +41,18 @@ async def disks_of(cluster: ClusterClient, broker: int) -> Disks:
     """Return a broker's disk capacity. The values are None if the request fails."""
     try:
         found = await describe_log_dirs(cluster, broker)
+    except (NoBroker, NodeConnectionError) as error:
+        return Disks(has_responded=isinstance(error, UnsupportedByPeer))
     except CLUSTER_ERRORS:
         return Disks()
     known = [(item.total_bytes, item.usable_bytes) for item in found if 0 <= item.total_bytes < MAX_VOLUME_BYTES]
     distinct = dict.fromkeys(known)  # count directories on the same volume once
-    return Disks(*map(sum, zip(*distinct, strict=True)))
+    return Disks(sum(total for total, _ in distinct), sum(free for _, free in distinct)) if distinct else Disks()
 
 
-async def _quorum(cluster: ClusterClient) -> Quorum | None:
+async def _quorum(gaps: Gaps) -> Quorum | None:
     try:
-        return await quorum(cluster)
+        return await gaps.attempt("the controller quorum", lambda: quorum(gaps.cluster))
     except UnsupportedByPeer:
         return None
 
@@ -58,16 +62,21 @@ async def brokers(visit: Visit) -> Response:
     """Show all brokers and the controller quorum."""
     all_brokers = visit.overview.brokers
 
-    async def load() -> tuple[dict[int, Disks], Quorum | None]:
+    async def load(gaps: Gaps) -> tuple[dict[int, Disks], Quorum | None]:
         cluster = visit.cluster
         online = [item.node_id for item in (await cluster.metadata([])).brokers]
         found = await asyncio.gather(*(disks_of(cluster, item) for item in online))
-        return dict(zip(online, found, strict=True)), await _quorum(cluster)
+        return dict(zip(online, found, strict=True)), await _quorum(gaps)
 
-    disks, replicas = await visit.cached("brokers", load)
+    disks, replicas = await visit.report("brokers", load)
 
     def disks_for(broker: Broker) -> Disks:
         return disks.get(broker.id, Disks())
+
+    def status(broker: Broker) -> texts.Status:
+        if not broker.is_alive:
+            return texts.Status(texts.BAD, "offline")
+        return texts.Status(0, "online") if disks_for(broker).has_responded else texts.Status(texts.BAD, "no response")
 
     columns: tuple[Column[Broker], ...] = (
         Column("broker", lambda broker: broker.id, link=lambda broker: url("brokers", broker.id)),
@@ -84,11 +93,7 @@ async def brokers(visit: Visit) -> Response:
             hint="free space on the volumes of the log directories, or below the limit of an in-memory broker",
         ),
         Column("total space", lambda broker: disks_for(broker).total, texts.size),
-        Column(
-            "state",
-            lambda broker: texts.Status(0, "online") if broker.is_alive else texts.Status(texts.BAD, "offline"),
-            state=lambda broker: "" if broker.is_alive else "bad",
-        ),
+        Column("state", status, state=lambda broker: status(broker).severity),
     )
     return visit.render(
         "brokers.html",

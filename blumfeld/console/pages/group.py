@@ -9,10 +9,10 @@ from starlette.responses import Response
 
 from blumfeld.client.admin.backlog import Backlog, Backlogs, next_record
 from blumfeld.client.admin.dead_letters import visible_queue_topic
+from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.admin.group_members import Group, Member, Partition, group, remove_member
-from blumfeld.client.admin.lag import PartitionLag, partition_lags
+from blumfeld.client.admin.lag import PartitionLag, reported_lags
 from blumfeld.client.admin.skipped_records import BLOCKING_STATES
-from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.groups import CLASSIC, SHARE
 from blumfeld.console import texts
 from blumfeld.console.commands import command
@@ -21,7 +21,7 @@ from blumfeld.console.group_diagnosis import diagnose_group, record_url
 from blumfeld.console.history import curve
 from blumfeld.console.page import Page
 from blumfeld.console.pages.groups import group_url, lag_column
-from blumfeld.console.progress import progress_status
+from blumfeld.console.progress import UNKNOWN_LAG, progress_status
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.templating import url
 from blumfeld.console.visit import Visit
@@ -39,6 +39,8 @@ class PartitionRow(NamedTuple):
     assignee: Member | None
     backlog: Backlog | None = None
     """The offsets of the partition if the group has not committed in it."""
+    is_gap: bool = False
+    """Whether the partition's leader did not report its end offset."""
 
     @property
     def unread(self) -> int | None:
@@ -66,17 +68,20 @@ def requested_group(visit: Visit) -> str:
 async def load_group(visit: Visit, name: str) -> GroupDetails:
     """Load a group's members, offsets and lag. Raises `RequestFailed` if the group does not exist."""
 
-    async def load(cluster: ClusterClient) -> GroupDetails:
-        found = await group(cluster, name)
+    async def load(gaps: Gaps) -> GroupDetails:
+        found = await gaps.retry(lambda: group(gaps.cluster, name))
         assignees = {row: member for member in found.members for row in member.assignment}
-        offsets = {(at.topic, at.partition): at for at in await partition_lags(cluster, name, found.kind)}
-        backlogs = {} if found.kind == SHARE else await Backlogs(cluster).of(assignees, offsets)
+        lags, unknown = await reported_lags(gaps, name, found.kind)
+        offsets = {(at.topic, at.partition): at for at in lags}
+        backlogs = {} if found.kind == SHARE else await Backlogs(gaps.cluster).of(assignees, offsets)
         for key, backlog in backlogs.items():
             offsets[key] = PartitionLag(*key, None, backlog.end, None, None, None, None)
-        rows = [PartitionRow(offsets[key], assignees.get(key), backlogs.get(key)) for key in sorted(offsets)]
+        rows = [
+            PartitionRow(offsets[key], assignees.get(key), backlogs.get(key), key in unknown) for key in sorted(offsets)
+        ]
         return GroupDetails(found, rows)
 
-    return await visit.cached(("group", name), lambda: load(visit.cluster))
+    return await visit.report(("group", name), load)
 
 
 def ranges(topic_partitions: Iterable[Partition]) -> str:
@@ -124,6 +129,8 @@ def _partition_table(visit: Visit, details: GroupDetails) -> Table[PartitionRow]
 
     def status(row: PartitionRow) -> texts.Status | None:
         at, backlog = row.offsets, row.backlog and row.backlog.size
+        if row.is_gap:
+            return UNKNOWN_LAG
         if is_blocked(row):
             return texts.Status(3, "blocked by an open transaction")
         if at.has_only_markers:

@@ -7,6 +7,7 @@ from typing import Final
 
 from starlette.responses import Response
 
+from blumfeld.client.admin.group_report import ReportedGroup
 from blumfeld.client.groups import CLASSIC, Summary
 from blumfeld.console import texts
 from blumfeld.console.page import Page
@@ -53,12 +54,12 @@ def group_url(name: str) -> str:
 async def groups(visit: Visit) -> Response:
     """Show all groups."""
     history = visit.overview.history
-    columns: tuple[Column[Summary], ...] = (
+    columns: tuple[Column[ReportedGroup], ...] = (
         Column("group", lambda group: group.group_id, link=lambda group: group_url(group.group_id)),
         Column("type", group_type),
         Column("topics", lambda group: len(group.lags), texts.count, hint="number of topics with committed offsets"),
         Column("members", lambda group: group.members, texts.count),
-        lag_column(lambda group: group.lag, "number of records not yet consumed"),
+        lag_column(ReportedGroup.known_lag, "number of records not yet consumed"),
         Column(
             "growth",
             lambda group: history.growth(group.group_id),

@@ -7,7 +7,9 @@ from typing import NamedTuple
 
 from starlette.responses import Response
 
-from blumfeld.client.admin.transactions import ActiveProducer, Transactions
+from blumfeld.client.admin.gaps import Gaps
+from blumfeld.client.admin.transaction_report import TransactionReport
+from blumfeld.client.admin.transactions import ActiveProducer
 from blumfeld.console import texts
 from blumfeld.console.page import Page
 from blumfeld.console.pages.transactions import transaction_url
@@ -24,9 +26,9 @@ class TopicProducers(NamedTuple):
     names: Mapping[int, str]
 
 
-async def _load(visit: Visit, name: str) -> TopicProducers:
+async def _load(visit: Visit, gaps: Gaps, name: str) -> TopicProducers:
     found = await visit.cluster.topic(name, leading=())
-    transactions = Transactions(visit.cluster)
+    transactions = TransactionReport(gaps)
     producers = await transactions.producers([(name, partition.partition_index) for partition in found.partitions])
     return TopicProducers(
         producers, await transactions.transactional_ids({producer.producer_id for producer in producers})
@@ -37,7 +39,7 @@ async def _load(visit: Visit, name: str) -> TopicProducers:
 async def producers(visit: Visit) -> Response:
     """Show the active producers of each partition."""
     name, now_ms = visit.path["topic"], visit.cluster.env.clock.time_ms()
-    loaded = await visit.cached(("producers", name), lambda: _load(visit, name))
+    loaded = await visit.report(("producers", name), lambda gaps: _load(visit, gaps, name))
 
     def transaction(producer: ActiveProducer) -> str | None:
         return loaded.names.get(producer.producer_id)

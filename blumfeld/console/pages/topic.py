@@ -9,6 +9,7 @@ from starlette.responses import Response
 
 from blumfeld.client.admin.bulk_queries import list_offsets
 from blumfeld.client.admin.essential_topics import deletion_warning
+from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.admin.min_isr import min_isr_warning
 from blumfeld.client.admin.purge import purge_topic
 from blumfeld.client.cluster import ClusterClient
@@ -137,6 +138,17 @@ async def _list_offsets(
         return {}
 
 
+def _note_gaps(visit: Visit, name: str, partitions: list[Partition]) -> None:
+    gaps = Gaps(visit.cluster)
+    gaps.note_unanswered("the offsets", {(name, at.index): at.leader for at in partitions if at.records is None})
+    visit.gaps += gaps.lines()
+
+
+def _record_count(partitions: list[Partition]) -> int | None:
+    counts = [partition.records for partition in partitions if partition.records is not None]
+    return sum(counts) if len(counts) == len(partitions) else None
+
+
 @page.get("/topics/{topic}")
 async def topic(visit: Visit) -> Response:
     """Show a topic's partitions."""
@@ -144,6 +156,7 @@ async def topic(visit: Visit) -> Response:
     found = await visit.cached(("partitions", name), lambda: partitions_of(visit.cluster, name))
     options = command_options(visit.servers, visit.console.command_config)
     advice = await visit.cached(("min-isr", name), lambda: min_isr_warning(visit.cluster, name, options))
+    _note_gaps(visit, name, found)
     table = Table(COLUMNS, found, visit.query)
     return visit.render("topic.html", topic=name, partitions=table, count=len(found), advice=advice)
 
@@ -160,8 +173,10 @@ async def add(visit: Visit) -> Response:
 async def confirm_purge(visit: Visit) -> Response:
     """Ask for confirmation before deleting a topic's records, and show the groups that have not consumed them."""
     name = visit.path["topic"]
-    records = sum(partition.records or 0 for partition in await partitions_of(visit.cluster, name))
-    groups = sorted(key for key, group in (visit.overview.groups or {}).items() if group.lags.get(name))
+    found = await partitions_of(visit.cluster, name)
+    _note_gaps(visit, name, found)
+    records = _record_count(found)
+    groups = sorted(key for key, group in (visit.overview.groups or {}).items() if group.known_lag([name]) != 0)
     return visit.render("purge_topic.html", topic=name, records=records, groups=groups, warning=deletion_warning(name))
 
 
@@ -182,7 +197,8 @@ async def confirm_delete(visit: Visit) -> Response:
     """Ask for confirmation before deleting a topic, and show the records and groups that are affected."""
     name = visit.path["topic"]
     found = await visit.cached(("partitions", name), lambda: partitions_of(visit.cluster, name))
-    records = sum(partition.records or 0 for partition in found)
+    _note_gaps(visit, name, found)
+    records = _record_count(found)
     groups = sorted(key for key, group in (visit.overview.groups or {}).items() if name in group.lags)
     return visit.render("delete_topic.html", topic=name, records=records, groups=groups, warning=deletion_warning(name))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from starlette.responses import Response
 
-from blumfeld.client.groups import Summary
+from blumfeld.client.admin.group_report import ReportedGroup
 from blumfeld.console import texts
 from blumfeld.console.commands import command
 from blumfeld.console.page import Page
@@ -20,11 +20,14 @@ async def groups(visit: Visit) -> Response:
     """Show the groups that read the topic."""
     name = visit.path["topic"]
     readers = topic.readers if (topic := visit.overview.topics.get(name)) else []
-    columns: tuple[Column[Summary], ...] = (
+    columns: tuple[Column[ReportedGroup], ...] = (
         Column("group", lambda group: group.group_id, link=lambda group: group_url(group.group_id)),
         Column("type", group_type),
         Column("members", lambda group: group.members, texts.count),
-        lag_column(lambda group: group.lags.get(name), "number of this topic's records not yet consumed"),
+        lag_column(
+            lambda group: group.known_lag([name]) if name in group.lags else None,
+            "number of this topic's records not yet consumed",
+        ),
         Column("state", group_status, state=lambda group: "warn" if group.lags.get(name) and not group.members else ""),
         Column("progress", lambda group: visit.overview.progress.status(group, name), hint=PROGRESS_HINT),
     )

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from starlette.responses import Response
 
+from blumfeld.client.admin.gaps import Gaps
+from blumfeld.client.admin.transaction_report import TransactionReport
 from blumfeld.client.admin.transactions import BlockedPartition, Transaction, Transactions
 from blumfeld.console import texts
 from blumfeld.console.commands import command
@@ -52,7 +54,7 @@ async def transactions(visit: Visit) -> Response:
         ),
         Column("producer", lambda found: found.producer_id),
     )
-    known = await visit.cached("transactions", lambda: Transactions(visit.cluster).list_all())
+    known = await visit.report("transactions", lambda gaps: TransactionReport(gaps).list_all())
     table = Table(columns, known, visit.query, text=lambda found: f"{found.name} {found.state}", sort="-open for")
     return visit.render("transactions.html", transactions=table, command=command(visit, "transactions"))
 
@@ -70,18 +72,18 @@ async def _requested_transaction(visit: Visit) -> tuple[Transaction, list[Blocke
     """
     name, topic, partition = (visit.query.get(part, "") for part in ("id", "topic", "partition"))
 
-    async def load() -> tuple[Transaction, list[BlockedPartition]]:
-        admin = Transactions(visit.cluster)
+    async def load(gaps: Gaps) -> tuple[Transaction, list[BlockedPartition]]:
+        admin = Transactions(gaps.cluster)
         if topic and partition.isdecimal():
-            hanging = await admin.hanging([(topic, int(partition))])
+            hanging = await gaps.retry(lambda: admin.hanging([(topic, int(partition))]))
             found = next((item for item in hanging if item.name == name), None)
         else:
-            found = await admin.find(name, include_hanging=False)
+            found = await gaps.retry(lambda: admin.find(name, include_hanging=False))
         if found is None:
             raise ValueError(f"transaction {name or '(unnamed)'} does not exist")
-        return found, await admin.blocked_partitions(found) if found.is_open else []
+        return found, await TransactionReport(gaps).blocked_partitions(found) if found.is_open else []
 
-    return await visit.cached(("transaction", name, topic, partition), load)
+    return await visit.report(("transaction", name, topic, partition), load)
 
 
 @page.get("/transactions/transaction")
@@ -99,8 +101,8 @@ async def transaction(visit: Visit) -> Response:
         ),
         Column(
             "blocked groups",
-            lambda row: ", ".join(row.groups),
-            link=lambda row: group_url(row.groups[0]) if len(row.groups) == 1 else "",
+            lambda row: "unknown" if row.groups is None else ", ".join(row.groups),
+            link=lambda row: group_url(row.groups[0]) if row.groups and len(row.groups) == 1 else "",
             hint=(
                 "groups that wait for this transaction to end, because they have consumed up to the last stable "
                 "offset or have pending transactional offset commits"
@@ -131,9 +133,10 @@ async def abort(visit: Visit) -> Response:
 @page.post("/transactions/hanging", on=transactions, changes=False)
 async def hanging(visit: Visit) -> Response:
     """Search all partitions for hanging transactions. This is expensive, so it runs only on request."""
+    gaps = Gaps(visit.cluster, visit.cluster.timeout_s)
     found = [
         (transaction, topic, partition)
-        for transaction in await Transactions(visit.cluster).hanging()
+        for transaction in await TransactionReport(gaps).hanging()
         for topic, partition in transaction.partitions
     ]
     columns: tuple[Column[tuple[Transaction, str, int]], ...] = (
@@ -146,4 +149,5 @@ async def hanging(visit: Visit) -> Response:
         Column("partition", lambda row: row[2], texts.count),
         Column("open for", lambda row: _open_s(visit, row[0]), texts.duration),
     )
+    visit.gaps += gaps.lines()
     return visit.render("hanging.html", hanging=Table(columns, found, {}))
