@@ -11,9 +11,10 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from blumfeld.cli.commands import logs, token, up
+from blumfeld.cli.commands import logs, token
 from blumfeld.cli.common.session import with_local_clusters
 from blumfeld.cli.main import cli
+from blumfeld.cli.servers import up_start
 from blumfeld.cli.servers.background import keep_recorded, take_over
 from blumfeld.launch.running import records, selection
 from blumfeld.launch.running.clusters import read_clusters
@@ -260,7 +261,7 @@ def test_a_refused_start_names_the_command_for_the_stopped_node(machine):
     record, command = without_node_1(machine, "id /shop"), "`blumfeld up -d --data /shop --node 1`"
     assert command in run("up -d --node 1 --port 9092")[1]
     with pytest.raises(StartError, match=command):
-        check_not_running(machine.node("id /shop"), [record], None, up._advise_restarts)
+        check_not_running(machine.node("id /shop"), [record], None, up_start.advise_restarts)
 
 
 @pytest.mark.parametrize("own_file", ["alice.properties", None])
