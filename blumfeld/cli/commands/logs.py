@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import os
-import select
 import signal
 import sys
 import time
 from collections.abc import Sequence
-from contextlib import suppress
 
 import click
 
 from blumfeld.cli.common.repeated_signals import REPEAT_WITHIN_S, ignoring_repeats
 from blumfeld.cli.common.session import bootstrap_option, command_config_option
 from blumfeld.cli.servers.local_clusters import data_option, describe_missing, list_clusters, select_cluster
+from blumfeld.env.platform import system
 from blumfeld.launch.running.clusters import DIED, RUNNING, LocalCluster, with_peers
 from blumfeld.launch.running.guidance import describe_death, name_running
 from blumfeld.launch.running.log_reader import LogReader
@@ -90,19 +89,10 @@ def _print_logs(cluster: LocalCluster, tail: int | None, *, follow: bool) -> Non
                 click.echo("\n".join(shown))
         if is_final and follow:
             click.echo(describe_death(cluster) if cluster.state == DIED else "The cluster has stopped.", err=True)
-        if is_final or _has_reader_exited():
+        if is_final or system.has_reader_exited():
             return
         time.sleep(FOLLOW_INTERVAL_S)
         cluster, tail = _with_later_nodes(cluster, read_all_records()), None
-
-
-def _has_reader_exited() -> bool:
-    """Return whether standard output is a closed pipe. Without this check, only the next write would show it."""
-    with suppress(OSError, TypeError):  # the stream has no descriptor
-        poller = select.poll()
-        poller.register(sys.stdout, select.POLLOUT)
-        return any(events & (select.POLLERR | select.POLLHUP) for _, events in poller.poll(0))
-    return False
 
 
 def _prefix(record: Record, cluster: LocalCluster) -> str:

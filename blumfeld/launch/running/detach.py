@@ -21,6 +21,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
+from blumfeld.env.platform import system
 from blumfeld.launch.processes.broker import MAX_LOG_BYTES, POLL_S, with_package_path
 from blumfeld.launch.processes.broker_warnings import find_warnings
 from blumfeld.launch.processes.routine_events import is_routine
@@ -52,7 +53,7 @@ def start_detached(arguments: Sequence[str], ready_file: str | None, echo: Calla
         name: subprocess.DEVNULL for name in ("stdin", "stdout", "stderr") if not getattr(sys, name)
     }
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    restore_terminal = _save_terminal()
+    restore_terminal = system.save_terminal()
     child = subprocess.Popen(  # noqa: S603  runs Blumfeld itself
         [sys.executable, "-P", "-m", "blumfeld", "up", "--detached-log", log, *arguments],
         env=with_package_path(os.environ),
@@ -81,20 +82,6 @@ def start_detached(arguments: Sequence[str], ready_file: str | None, echo: Calla
         hint = f". Its log is {log}" if os.path.exists(log) else ""
         raise StartError(f"The cluster was stopped before it was ready (exit code {child.returncode}){hint}")
     return child.returncode
-
-
-def _save_terminal() -> Callable[[], None]:
-    """Return a function that restores the current settings of the terminal, if this command runs in its foreground."""
-    import termios
-
-    settings = termios.tcgetattr(0) if os.isatty(0) else None
-
-    def restore() -> None:
-        with suppress(OSError, termios.error):
-            if settings is not None and os.tcgetpgrp(0) == os.getpgrp():
-                termios.tcsetattr(0, termios.TCSANOW, settings)
-
-    return restore
 
 
 def _create_log() -> str:
@@ -142,7 +129,7 @@ def _relay_start(child: subprocess.Popen[bytes], log: str, ready_file: str, echo
 
 def leave_terminal(log: str) -> None:
     """Start a new session, release every file that the caller passed on, and write all further output to `log`."""
-    os.setsid()
+    system.start_session()
     for descriptor in map(int, os.listdir("/dev/fd")):
         with suppress(OSError):  # the listing includes its own descriptor
             if descriptor > 2 and os.get_inheritable(descriptor):  # the files that Python opens are not inheritable
@@ -168,7 +155,7 @@ def trim_log(descriptor: int) -> None:
     """
     size, kept_bytes = os.fstat(descriptor).st_size, MAX_LOG_BYTES // 2
     if size > MAX_LOG_BYTES:
-        newest = os.pread(descriptor, MAX_LOG_BYTES, size - kept_bytes).partition(b"\n")[2]
+        newest = system.pread(descriptor, MAX_LOG_BYTES, size - kept_bytes).partition(b"\n")[2]
         os.ftruncate(descriptor, 0)
         os.write(descriptor, b"(older lines were removed)\n" + newest)
 
