@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -57,6 +58,7 @@ def private_directory(path: Path) -> Path:
     """Create the directory `path` if needed, and return it. Raises OSError, also if another user can access it."""
     path.mkdir(mode=0o700, exist_ok=True)
     found = path.lstat()
-    if path.is_symlink() or (os.name == "posix" and (found.st_uid != os.getuid() or found.st_mode & 0o077)):
+    is_shared = sys.platform != "win32" and (found.st_uid != os.getuid() or found.st_mode & 0o077)
+    if path.is_symlink() or is_shared:
         raise PermissionError(13, "The directory must be owned by the current user and have mode 0700", str(path))
     return path

@@ -109,14 +109,14 @@ def _is_on_running_loop(group: str) -> bool:
 
 def _is_in_this_process(controls: Sequence[Control], group: str) -> bool:
     """Return whether this process has a client of the group, which the event loop may have to poll."""
-    if sys.platform == "win32":
-        return True  # the holder of a socket is unknown there
-    from blumfeld.env.platform.posix_tree import own_ports
+    if sys.platform != "win32":
+        from blumfeld.env.platform.posix_tree import own_ports
 
-    with suppress(ControlError):
-        clients = [each for control in controls for each in control.call("clients")]
-        return not own_ports().isdisjoint(each["port"] for each in clients if each["open"] and group in each["groups"])
-    return False
+        with suppress(ControlError):
+            clients = [each for control in controls for each in control.call("clients")]
+            ports = (each["port"] for each in clients if each["open"] and group in each["groups"])
+            return not own_ports().isdisjoint(ports)
+    return sys.platform == "win32"  # the holder of a socket is unknown there
 
 
 def note_if_never_fetched(connection: Connection, group: str, topic: str, ends: Mapping[int, int]) -> None:

@@ -1,7 +1,8 @@
 """The operations that differ between operating systems: files, child processes, signals, sockets and the event loop.
 
 `posix.py` and `windows.py` implement the same functions, and `posix.py` documents them. Code elsewhere tests for a
-feature, such as `os.sendfile`, and falls back if it is missing. It checks `sys.platform` only to satisfy mypy.
+feature, such as `os.sendfile`, and falls back if it is missing. It checks `sys.platform` to choose an implementation,
+or to guard a call that Windows lacks, which `make check-platforms` verifies.
 """
 
 from __future__ import annotations

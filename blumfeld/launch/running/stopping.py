@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import signal
+import sys
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -104,7 +105,8 @@ def ask_supervisor(supervisor: Process, kind: str, node_id: int) -> None:
     request = record_path(supervisor, f"{kind}{node_id}")
     request.touch()
     try:
-        _signal(supervisor, signal.SIGCONT)
+        if sys.platform != "win32":
+            _signal(supervisor, signal.SIGCONT)
         if not wait_for(lambda: not request.exists() or not supervisor.is_running):
             raise StopError(
                 f"Node {node_id} was left as it is, because its supervisor (pid {supervisor.pid}) did not respond "
@@ -121,9 +123,10 @@ def _end(processes: Sequence[Process], *, kill: bool) -> None:
         with suppress(psutil.Error, OSError):
             if process.is_running:
                 awaited += [Process.of(child.pid) for child in psutil.Process(process.pid).children()]
-    for process in processes:
-        _signal(process, signal.SIGKILL if kill else signal.SIGTERM)
-        _signal(process, signal.SIGCONT)  # a suspended process cannot shut down
+    if sys.platform != "win32":
+        for process in processes:
+            _signal(process, signal.SIGKILL if kill else signal.SIGTERM)
+            _signal(process, signal.SIGCONT)  # a suspended process cannot shut down
     if not wait_for(lambda: not any(process.is_running for process in awaited)):
         pids = ", ".join(sorted({str(process.pid) for process in awaited if process.is_running}))
         fix = "" if kill else ". Repeat the command to keep waiting. Add --kill to stop them without a clean shutdown"
