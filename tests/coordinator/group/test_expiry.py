@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import product
+
 import pytest
 
 from blumfeld.concurrency import budgets
@@ -168,3 +170,18 @@ def test_repeated_deletion_keeps_an_offset_that_was_committed_for_the_recreated_
     world.advance(expiry.RETRY_MS)
     world.machine.replay_end_transaction(7, committed=True)
     assert world.offsets() == {T0: 3}
+
+
+@pytest.mark.parametrize("pause_ms", [0, expiry.RETRY_MS - 1, expiry.RETRY_MS])
+@pytest.mark.parametrize("rejections", list(product([False, True], repeat=3)), ids=str)
+def test_every_topic_deletion_is_written_whichever_writes_are_rejected(rejections, pause_ms) -> None:
+    """A deletion can come before or after the repetition of an earlier one, and may have no offsets to remove."""
+    world = world_with_retention()
+    world.commit({T0: 1, ("users", 0): 2, ("kept", 0): 3})
+    for topic, is_rejected in zip(("orders", "users", "unread"), rejections, strict=True):
+        world.append_error = ErrorCode.NOT_ENOUGH_REPLICAS if is_rejected else ErrorCode.NONE
+        world.apply_decision(world.machine.on_topics_deleted([(topic, b"t" * 16)]))
+        world.advance(pause_ms)
+    world.append_error = ErrorCode.NONE
+    world.advance(expiry.RETRY_MS)
+    assert world.offsets() == world.restarted().offsets() == {("kept", 0): 3}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from itertools import compress, product
 from pathlib import Path
 
 import pytest
@@ -153,6 +154,16 @@ def test_temporary_files_are_removed_after_their_process_even_without_a_record(m
     machine.spawn(own.pid)
     cleanup.remove_leftovers()
     assert (unrecorded.exists(), recorded.exists()) == (False, False)
+
+
+@pytest.mark.parametrize("killed", list(product([False, True], repeat=3)), ids=str)
+def test_the_files_of_a_supervisor_stay_while_it_or_one_of_its_nodes_runs(machine, killed):
+    record = machine.supervisor("id 7", PORTS)
+    (directory := records_directory() / f"files-{record.process.name}-abc").mkdir()
+    machine.save(record._replace(temp_directories=[str(directory)]))
+    machine.kill(*compress([record.process, *(node.process for node in record.nodes)], killed))
+    cleanup.remove_leftovers()
+    assert directory.exists() == (not all(killed))
 
 
 @pytest.mark.parametrize("name", ["two words", "Jürgen", "a*"])

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import combinations
+
 import pytest
 
 from blumfeld.protocol.errors import ErrorCode
@@ -50,6 +52,27 @@ def test_removing_replicas_waits_until_the_rest_are_in_sync(controller: Controll
     assert (partition.replicas, partition.isr, partition.removing_replicas) == ((1, 2, 3), (1, 3), (3,))
     controller.alter_isr("orders", [1, 3, 2])
     assert controller.partition("orders").replicas == (1, 2)
+
+
+def subsets(brokers):
+    return [list(subset) for size in range(len(brokers) + 1) for subset in combinations(brokers, size)]
+
+
+@pytest.mark.parametrize("target", [target for target in subsets([1, 2, 3, 4, 5]) if target], ids=str)
+def test_a_reassignment_waits_for_unchanged_replicas_only_if_it_lowers_the_replication_factor(target) -> None:
+    added = [broker for broker in target if broker > 3]
+    for followers in subsets([2, 3]):
+        for caught_up in subsets(added):
+            controller = Controller().with_brokers(1, 2, 3, 4, 5).with_topic("orders", assignments=[[1, 2, 3]])
+            controller.alter_isr("orders", [1, *followers])
+            reassign(controller, target)
+            isr = [1, *followers, *caught_up]
+            if caught_up:
+                controller.alter_isr("orders", isr)
+            awaited = target if len(target) < 3 else added
+            partition = controller.partition("orders")
+            assert partition.is_reassigning == (not set(awaited) <= set(isr)), isr
+            assert partition.is_reassigning or list(partition.replicas) == target, isr
 
 
 def test_reassignment_can_be_reverted_by_another(controller: Controller) -> None:
