@@ -53,7 +53,7 @@ class Partitions:
     """Operations on the partitions of all topics whose names start with `PREFIX`."""
 
     def __init__(self, client: ClusterClient) -> None:
-        self._client = client
+        self.client = client
 
     async def create(self, name: str, topics: int, width: int) -> None:
         """Create `topics` topics of `width` partitions each in one request."""
@@ -68,13 +68,13 @@ class Partitions:
             for number in range(topics)
         ]
         request = CreateTopicsRequest(topics=wanted, timeout_ms=int(TIMEOUT_S * 1000))
-        response = await self._client.any_broker(request)
+        response = await self.client.any_broker(request)
         assert not any(topic.error_code for topic in response.topics), response.topics[0]
 
     async def describe(self, topics: Collection[str] | None = None) -> dict[TopicPartition, PartitionState]:
         """Return the state of the partitions of `topics` or of all topics, or an empty dict if no broker responds."""
         try:
-            metadata = await self._client.metadata(topics)
+            metadata = await self.client.metadata(topics)
         except (NodeConnectionError, ClientError):
             return {}
         return {
@@ -108,7 +108,7 @@ class Partitions:
 
     async def balance(self) -> dict[TopicPartition, PartitionState]:
         """Run a preferred leader election and wait for it to complete."""
-        await self._client.any_broker(
+        await self.client.any_broker(
             ElectLeadersRequest(election_type=PREFERRED, topic_partitions=None, timeout_ms=int(TIMEOUT_S * 1000))
         )
         deadline = time.monotonic() + TIMEOUT_S
@@ -149,7 +149,7 @@ class Partitions:
             topics.setdefault(name, []).append(asked(partition_index=index, timestamp=LATEST))
         wanted = [ListOffsetsRequest.Topic(name=name, partitions=partitions) for name, partitions in topics.items()]
         try:
-            response = await self._client.broker(leader, ListOffsetsRequest(replica_id=-1, topics=wanted))
+            response = await self.client.broker(leader, ListOffsetsRequest(replica_id=-1, topics=wanted))
         except (NodeConnectionError, ClientError):
             return set()
         return {
@@ -227,7 +227,7 @@ class Partitions:
             transactional_id=None, acks=-1, timeout_ms=int(TIMEOUT_S * 1000), topic_data=list(topics.values())
         )
         try:
-            response = await self._client.broker(leader, request)
+            response = await self.client.broker(leader, request)
         except (NodeConnectionError, ClientError):
             return set()
         names = {topic.topic_id: topic.name for topic in topics.values()}

@@ -1,6 +1,7 @@
-"""Measures how partition count affects creation, failover, restart, memory and idle CPU on three brokers.
+"""Measures how partition count affects administration, failover, restart, memory and idle CPU on three brokers.
 
-First, creating 1,000 partitions is compared with Apache Kafka, using topics of one and of ten partitions. Then Blumfeld
+First, creating 1,000 partitions is compared with Apache Kafka, using topics of one and of ten partitions. So are a
+config change, a broker's first clean stop and a deletion, with 1,000 topics that have one record each. Then Blumfeld
 alone runs with 1,000, 3,333 and 10,000 partitions, half of them in single-partition topics. Every partition has a
 replica on every broker and 1 MB of log in total, and there is one consumer per ten partitions.
 
@@ -25,8 +26,9 @@ from bench.failover import active_controller
 from bench.figures import Figures, Goal, Value, at_most, number_text, ratio_at_most
 from bench.first_ack import seconds_to_first_ack
 from bench.machine import Machine
+from bench.maintenance import seconds_to_change_config, seconds_to_delete
 from bench.options import add_common
-from bench.partitions import Partitions, TopicPartition, ask
+from bench.partitions import TIMEOUT_S, Partitions, TopicPartition, ask
 from bench.peers import OURS, peers
 from bench.peers.peer import MakePeer, Peer
 from bench.peers.processes import cpu_seconds, resident_mib
@@ -51,15 +53,44 @@ KAFKA_GOAL = ratio_at_most(0.4)
 # Comparison with Apache Kafka
 
 
-def compare_creation(makers: Mapping[str, MakePeer], count: int, rounds: int, root: str, machine: Machine) -> Figures:
-    """Measure the time until `count` new partitions are in sync, with a fresh cluster in each round."""
+def compare(makers: Mapping[str, MakePeer], count: int, rounds: int, root: str, machine: Machine) -> Figures:
+    """Measure the creation and the maintenance of `count` partitions, each on a fresh cluster in each round."""
     figures = Figures(list(makers))
     for number in range(rounds):
         for name, make in makers.items():
             _progress(f"{count:,} partitions, round {number + 1} of {rounds}: {name}")
             with _started(make, root) as peer:
                 figures.add_all(name, machine.undisturbed(partial(_time_creation, peer, count), peer.pids))
+            figures.add_all(name, machine.undisturbed(partial(_time_maintenance, make, count, root)))
     return figures
+
+
+def _time_maintenance(make: MakePeer, count: int, root: str) -> list[Value]:
+    with _started(make, root) as peer:
+        servers = peer.bootstrap_servers
+        ask(servers, lambda partitions: partitions.create("kept", count, 1))
+        _fill(servers, count, log_bytes=0)
+        time.sleep(SETTLE_S)
+        changed = ask(servers, seconds_to_change_config)
+        victim = _victim(servers, controls=False)
+        stopped = _seconds_to_stop(peer, victim)
+        peer.start(victim)
+        ask(servers, lambda partitions: partitions.until_in_sync(count))
+        time.sleep(SETTLE_S)
+        deleted = ask(servers, seconds_to_delete)
+    return [
+        Value(f"config change of {count:,} topics, s", changed),
+        Value(f"clean stop of a broker with {count:,} written partitions, s", stopped),
+        Value(f"deletion of {count:,} topics beside a third as many groups, s", deleted),
+    ]
+
+
+def _seconds_to_stop(peer: Peer, node: int | None = None) -> float:
+    began = time.perf_counter()
+    peer.stop(node, TIMEOUT_S)
+    seconds = time.perf_counter() - began
+    assert seconds < TIMEOUT_S, f"{peer.name} did not stop within {TIMEOUT_S:.0f} s, and may have been killed"
+    return seconds
 
 
 def _time_creation(peer: Peer, count: int) -> list[Value]:
@@ -139,13 +170,14 @@ def measure_size(make: MakePeer, count: int, root: str, watch_s: float, log_byte
         with reading(servers, _sample_partitions(servers, max(count // PARTITIONS_PER_CLIENT, 1))):
             note("CPU of a broker with idle consumers, %", _cpu_percent(peer, watch_s))
             fail_over(" with consumers")
-        stopping = time.perf_counter()
-        peer.stop()
-        note("shutdown of all brokers, s", time.perf_counter() - stopping, at_most(10))
+        note("shutdown of all brokers, s", _seconds_to_stop(peer), at_most(10))
         note("start of all brokers, s", _start(peer, count))
         for node in NODES:
             peer.kill(node)
         note("start of all brokers after kill -9, s", _start(peer, count))
+        time.sleep(SETTLE_S)
+        note("config change of all topics, s", ask(servers, seconds_to_change_config))
+        note("deletion of all topics beside a third as many groups, s", ask(servers, seconds_to_delete))
     return values
 
 
@@ -256,7 +288,7 @@ def main(arguments: list[str] | None = None) -> int:
         type=int,
         default=COMPARED_PARTITIONS,
         metavar="PARTITIONS",
-        help="Partitions to create in the comparison with Apache Kafka",
+        help="Partitions in the comparison with Apache Kafka",
     )
     parser.add_argument("--rounds", type=int, default=2, help="Rounds of the comparison with Apache Kafka (0 skips it)")
     parser.add_argument(
@@ -271,7 +303,7 @@ def main(arguments: list[str] | None = None) -> int:
     makers = peers(alone=options.alone)
     with TemporaryDirectory(prefix="bench-") as root:
         if options.rounds:
-            figures = compare_creation(makers, options.made, options.rounds, root, machine)
+            figures = compare(makers, options.made, options.rounds, root, machine)
             print(figures.report(with_range=options.range), end="\n\n", flush=True)
         if options.sizes:
             one_size = partial(measure_size, makers[OURS], root=root, watch_s=options.watch, log_bytes=options.log)

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from bench.peers.jars import JarsMissing, kafka_jars
+from bench.peers.peer import STOP_TIMEOUT_S
 from blumfeld.node.ports import free_port
 
 CLUSTER_ID = "AAAAAAAAQAC5AAAAAAAAAA"
@@ -142,14 +143,14 @@ share.coordinator.state.topic.replication.factor={factor}
         self._children[node].send_signal(signal.SIGKILL)
         self._children[node].wait()
 
-    def stop(self, node: int | None = None) -> None:
+    def stop(self, node: int | None = None, timeout_s: float = STOP_TIMEOUT_S) -> None:
         """Shut down one node or all nodes cleanly."""
         stopping = list(self._children.values()) if node is None else [self._children[node]]
         for child in stopping:
             child.terminate()
         for child in stopping:
             try:
-                child.wait(30)
+                child.wait(timeout_s)
             except subprocess.TimeoutExpired:
                 child.kill()
                 child.wait()

@@ -10,11 +10,10 @@ from functools import partial
 from pathlib import Path
 
 from bench.bytecode import keep_bytecode
+from bench.peers.peer import STOP_TIMEOUT_S
 from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.plan import PLAN_FILE, Plan
 from blumfeld.storage.directories.data_format import DATA_FORMAT_KEY
-
-STOP_TIMEOUT_S = 30.0
 
 
 class CheckoutProcess(BrokerProcess):
@@ -89,13 +88,13 @@ class BlumfeldPeer:
         """Kill one node with SIGKILL."""
         self._processes[node].kill()
 
-    def stop(self, node: int | None = None) -> None:
+    def stop(self, node: int | None = None, timeout_s: float = STOP_TIMEOUT_S) -> None:
         """Shut down one node or all nodes cleanly."""
         stopping = list(self._processes.values()) if node is None else [self._processes[node]]
         for process in stopping:
             process.signal(signal.SIGTERM)
         for process in stopping:
-            process.wait(STOP_TIMEOUT_S)
+            process.wait(timeout_s)
 
     def __enter__(self) -> BlumfeldPeer:
         return self

@@ -6,6 +6,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Protocol, TypeAlias
 
+STOP_TIMEOUT_S = 30.0
+
 
 class Peer(Protocol):
     """A cluster of broker processes. Entering the context starts nothing; leaving it kills all processes."""
@@ -34,8 +36,8 @@ class Peer(Protocol):
         """Kill one node with SIGKILL."""
         ...
 
-    def stop(self, node: int | None = None) -> None:
-        """Shut down one node or all nodes cleanly, so that they can be restarted."""
+    def stop(self, node: int | None = None, timeout_s: float = STOP_TIMEOUT_S) -> None:
+        """Shut down one node or all nodes cleanly, so that they can be restarted. Kill a node after `timeout_s`."""
         ...
 
     def __enter__(self) -> Peer: ...
