@@ -1,0 +1,57 @@
+"""Runs the table of persistent faults and operations, and checks its detection of planted bugs."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.sim.progress.faults import FAULTS
+from tests.sim.progress.planted_bugs import PLANTS, is_detected
+from tests.sim.progress.table import OPERATIONS, run, select
+
+QUICK_FAULTS = ("follower_is_down", "writes_are_rejected")
+THOROUGH_FAULTS = ("follower_cannot_fetch", "leader_has_no_power", "quorum_has_no_majority", "writes_stay_uncommitted")
+"""The faults that the system tier runs against all operations. The others get a share of them."""
+SAMPLED_FAULTS = [fault for fault in FAULTS if fault not in (*QUICK_FAULTS, *THOROUGH_FAULTS)]
+ALWAYS = ("produce_with_acks_all", "shrink_isr", "reassign_to.replace_follower", "replace_voter")
+ONE_IN = 4
+
+
+@pytest.mark.parametrize("fault", [*QUICK_FAULTS, *(pytest.param(f, marks=pytest.mark.slow) for f in THOROUGH_FAULTS)])
+def test_every_operation_makes_progress(fault):
+    run(fault)
+
+
+def test_follower_that_fetches_but_never_catches_up_delays_no_write_for_long():
+    run("follower_is_slow", only=["shrink_isr"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", SAMPLED_FAULTS)
+def test_a_share_of_the_operations_makes_progress(fault):
+    share = list(OPERATIONS)[SAMPLED_FAULTS.index(fault) % ONE_IN :: ONE_IN]
+    run(fault, only=[*ALWAYS, *share])
+
+
+@pytest.mark.slow
+@pytest.mark.full
+@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("fault", FAULTS)
+def test_whole_table(fault, seed):
+    run(fault, seed)
+
+
+def test_every_operation_runs_under_a_fault_that_does_not_block_it():
+    unblocked = {name for fault in FAULTS for name, op in select(fault).items() if not op.needs & FAULTS[fault].blocks}
+    assert unblocked == set(OPERATIONS)
+
+
+@pytest.mark.slow
+def test_simulation_is_deterministic():
+    first, second = (run("leader_has_no_power", 3, ["commit_transaction."]).universe for _ in range(2))
+    assert first.fingerprint == second.fingerprint
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("plant", PLANTS, ids=lambda plant: plant.__name__)
+def test_planted_bug_is_detected(plant):
+    assert is_detected(plant)
