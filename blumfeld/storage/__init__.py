@@ -28,16 +28,6 @@ that wait for deletion keep the rest of their delay.
 
 Indexes are cached (64 MiB) instead of memory-mapped, because truncating a mapped file can crash the process.
 
-These internal cases differ from Apache Kafka:
-
-- Offset gaps. Kafka: can occur between segments. Blumfeld: occur only inside segments unless they are recorded, so that
-  recovery can recognize lost data.
-- Truncation into a gap or a batch. Kafka: ends the log at the requested offset. Blumfeld: ends the log after its last
-  complete batch.
-- Compacting the marker of an active producer with no data in its epoch. Kafka: empties the marker, which can lose the
-  epoch. Blumfeld: keeps the marker.
-- A batch that compaction has emptied. Kafka: is kept at the end of the cleaned range. Blumfeld: is kept at the end of
-  every rewritten segment, so that no gap appears.
-- Keys in the offset map. Kafka: MD5 digests. Blumfeld: the key itself if it is shorter than 40 bytes, otherwise its
-  BLAKE2b digest.
+The cleaner's offset map holds a key itself if it is shorter than 40 bytes, and otherwise its BLAKE2b digest. Apache
+Kafka's holds MD5 digests. `docs/reference/compatibility.md` lists the differences that show in a log.
 """

@@ -16,23 +16,15 @@ leader deletes the log below the snapshot, and the follower fetches that snapsho
 A snapshot is named `.checkpoint.part` while it is written, and `.checkpoint.fetched` between download and installation.
 LeaderChange records must have version 0, because Kafka cannot read version 1.
 
-Elections and fetches differ from Apache Kafka's in these cases:
+`docs/reference/compatibility.md` lists the differences from Apache Kafka that an operator can observe. These concern
+only the messages between replicas:
 
-- A starting voter knows no leader. Kafka: waits 1–2 s. Blumfeld: sends pre-votes within 150 ms.
-- A vote is split. Kafka: waits for the election timeout. Blumfeld: retries after a short random backoff.
-- A leader or candidate restarts. Kafka: resumes as Resigned or Candidate. Blumfeld: resumes as Unattached, with its
-  vote kept.
-- A leader stops before its removal as a voter is committed. Kafka: never becomes a candidate again. Blumfeld: can
-  become a candidate, because in a quorum of two the other voter could not win.
 - An observer's fetch timeout expires. Kafka: the observer rejects pre-votes. Blumfeld: the observer grants them,
   because it may already be a voter.
 - The leader responds that it does not lead. Kafka: the request is retried immediately. Blumfeld: the leader counts as
   resigned.
 - EndQuorumEpoch arrives. Kafka: shortens the fetch timer. Blumfeld: also allows pre-votes, so that the successor is not
   rejected.
-- A leader has resigned. Kafka: is still named in responses. Blumfeld: is not named.
-- A voter refuses connections during an election. Kafka: the candidate waits for that voter. Blumfeld: the candidate
-  stops waiting once another voter has rejected its vote request.
 - A replica fetches while its earlier fetch still waits. Kafka: both wait. Blumfeld: the earlier one is completed,
   because it would block the connection.
 """
