@@ -13,14 +13,14 @@ GUIDES = Path(__file__).parents[2] / "docs" / "guides"
 SECOND_TERMINAL = """
 stop_broker() { if [ -n "$broker" ]; then kill $broker; wait $broker; broker=; fi; }
 blumfeld() {
-    if [ "$1" != up ]; then command blumfeld "$@"; return; fi
+    if [ "$1" != up ] || [ "$2" = -d ]; then command blumfeld "$@"; return; fi
     stop_broker
     env blumfeld "$@" --ready-file broker.ready >>broker.log 2>&1 &
     broker=$!
     until [ -f broker.ready ]; do kill -0 $broker || return 1; sleep 0.05; done
 }
 """
-"""The reader runs `blumfeld up` in a second terminal, and stops it before the next `blumfeld up`."""
+"""The reader runs a foreground `blumfeld up` in a second terminal, and stops it before the next `blumfeld up`."""
 
 
 @pytest.mark.slow

@@ -1,9 +1,9 @@
 """Follows the migration guide step by step, writing its files and running its commands with bash.
 
-Only ports and directories are changed. Apache Kafka's scripts, `blumfeld up` and `kill` are shell functions that call
-back into this process. That lets the tools share one JVM, ties the nodes' lifetime to the test, and makes a stop
-command wait until the node has exited. The guide's `sleep` calls are shortened. To follow the guide with Kafka 4.3, set
-$KAFKA_LIBS to its JARs.
+Only ports and directories are changed. Apache Kafka's scripts, `blumfeld up` and `blumfeld down` are shell functions
+that call back into this process. That lets the tools share one JVM, ties the nodes' lifetime to the test, and makes a
+stop command wait until the node has exited. The guide's `sleep` calls are shortened. To follow the guide with Kafka
+4.3, set $KAFKA_LIBS to its JARs.
 """
 
 from __future__ import annotations
@@ -42,11 +42,11 @@ TOOLS = {
     "kafka-topics.sh": "TopicCommand",
 }
 TOOLS_OF_4_3 = {**TOOLS, "kafka-configs.sh": "kafka.admin.ConfigCommand"}
-OWN = ("kafka-server-start.sh", "kafka-server-stop.sh", "kill")
+OWN = ("kafka-server-start.sh", "kafka-server-stop.sh")
 JOINS = {"Apache Kafka": "kafka-storage.sh", "Blumfeld": "blumfeld format"}
-STOPS = {"Apache Kafka": "kafka-server-stop.sh", "Blumfeld": "kill "}
+STOPS = {"Apache Kafka": "kafka-server-stop.sh", "Blumfeld": "blumfeld down"}
 """Marker strings that identify the code blocks specific to one product."""
-BLUMFELD = 'blumfeld() { if [ "$1" = up ]; then ask "$@"; else command blumfeld "$@"; fi; }'
+BLUMFELD = 'blumfeld() { case "$1" in up | down) ask "$@" ;; *) command blumfeld "$@" ;; esac; }'
 SLEEP = "sleep() { command sleep 0.1; }"
 FIRST_CLUSTER_ID = "AAAAAAAAQAC5AAAAAAAAAA"
 
@@ -65,7 +65,7 @@ class Guide:
         self._release = re.findall(r"kafka-clients-(\d+\.\d+)", " ".join(require_java()))[0]
         self._ports: dict[str, str] = {}
         self._servers: dict[int, KafkaServer] = {}
-        self._processes: list[ForkedBroker] = []
+        self._processes: dict[int, ForkedBroker] = {}
         self._stack = ExitStack()
         self._tools = JavaTools()
         self._server = socket.create_server(("127.0.0.1", 0))
@@ -165,7 +165,7 @@ class Guide:
             "up": self._up,
             "kafka-server-start.sh": self._start,
             "kafka-server-stop.sh": self._stop,
-            "kill": self._kill,
+            "down": self._down,
         }
         out, error = "", ""
         try:
@@ -179,13 +179,13 @@ class Guide:
             error = str(failed)
         return {"code": 1 if error else 0, "out": out, "err": error}
 
-    def _up(self, _: str, config: str, __: str, ready: str, _detach: str) -> None:
-        """Emulate `blumfeld up --config FILE --ready-file FILE -d` and wait until the node is ready."""
+    def _up(self, _: str, config: str, _detach: str) -> None:
+        """Emulate `blumfeld up --config FILE -d` and wait until the node is ready."""
         settings = self.home / config
-        log = str(settings.with_suffix(".log"))
-        node = ForkedBroker(["up", "--config", str(settings)], ready_file=str(self.home / ready), log_file=log)
+        ready, log = str(settings.with_suffix(".json")), str(settings.with_suffix(".log"))
+        node = ForkedBroker(["up", "--config", str(settings)], ready_file=ready, log_file=log)
         node.start()
-        self._processes.append(node)
+        self._processes[_node_id(settings)] = node
         self._stack.callback(self._end, node)
         node.wait_ready(READY_S)
 
@@ -200,23 +200,27 @@ class Guide:
         settings = self.home / config
         server = KafkaServer(settings, settings.with_suffix(".log"), require_java())
         self._stack.enter_context(server)
-        self._servers[int(re.findall(r"^node.id=(.*)$", settings.read_text(), re.MULTILINE)[0])] = server
+        self._servers[_node_id(settings)] = server
 
     def _stop(self, option: str) -> None:
         """Emulate `kafka-server-stop.sh --node-id=ID` and wait until the node has exited."""
         self._servers[int(option.partition("=")[2])].__exit__()
 
-    def _kill(self, pid: str) -> None:
-        """Emulate `kill PID` for a Blumfeld node and wait until it has exited."""
-        for node in self._processes:
-            if node.is_running and node.pid == int(pid):
-                node.stop()
+    def _down(self, _: str, address: str, __: str, node: str) -> None:
+        """Emulate `blumfeld down -b ADDRESS --node ID` and wait until the node has exited."""
+        if address != self.address(int(node)):
+            raise RuntimeError(f"{address} is not the address of node {node}")
+        self._processes[int(node)].stop()
 
 
-NAMED = ("node-", "node.id=", "node-id=", "--add ", "--remove ", "--id ", "--entity-name ")
+NAMED = ("node-", "node.id=", "node-id=", "--node ", "--add ", "--remove ", "--id ", "--entity-name ")
 NODE = rf"(?:{'|'.join(f'(?<={name})' for name in NAMED)})[{OLD}{NEW}]\b"
 CONTROLLER = "127.0.0.1:9{}93".format
 PORT = rf"(?<=:9)[{OLD}{NEW}](?=9[23]\b)"
+
+
+def _node_id(settings: Path) -> int:
+    return int(re.findall(r"^node.id=(.*)$", settings.read_text(), re.MULTILINE)[0])
 
 
 def _is_for_a_node(block: str) -> bool:
