@@ -3,44 +3,45 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 import click
 
-from blumfeld.cli.servers.up_options import make_temp_dir
+from blumfeld.cli.servers.server_files import check_password_variable
 from blumfeld.cli.servers.up_plan import warn
+from blumfeld.launch.processes.console import HOST, ConsoleProcess
+from blumfeld.launch.processes.console import PASSWORD as CONSOLE_PASSWORD
+from blumfeld.launch.processes.http_server import parse_address
+from blumfeld.launch.seed.seed_file import superuser_properties
 
 if TYPE_CHECKING:
-    from blumfeld.launch.processes.console import ConsoleProcess
     from blumfeld.launch.processes.registry import RegistryProcess
     from blumfeld.node.cluster_security import ClusterSecurity
 
 ONE_YEAR_S = 365 * 86_400.0
 
 
-def create_console(address: str, security: ClusterSecurity | None, registry: RegistryProcess | None) -> ConsoleProcess:
+def create_console(
+    address: str, security: ClusterSecurity | None, registry: RegistryProcess | None, make_temp_dir: Callable[[], str]
+) -> ConsoleProcess:
     """Create the console process, which connects to the cluster as a superuser and stops when this command ends."""
-    from blumfeld.cli.servers.server_files import check_password_variable
-    from blumfeld.launch.processes.console import PASSWORD, ConsoleProcess
-    from blumfeld.launch.seed.seed_file import superuser_properties
-
-    check_password_variable(PASSWORD)
+    check_password_variable(CONSOLE_PASSWORD)
     secured = "cluster" if security and security.mechanisms else "registry" if registry and registry.user_info else ""
     properties = superuser_properties(security, lifetime_s=ONE_YEAR_S)
     console = ConsoleProcess(address, properties, secured=secured, make_temp_dir=make_temp_dir)
     return click.get_current_context().with_resource(console)
 
 
-def create_registry(address: str, security: ClusterSecurity | None) -> RegistryProcess:
+def create_registry(
+    address: str, security: ClusterSecurity | None, make_temp_dir: Callable[[], str]
+) -> RegistryProcess:
     """Create the schema registry, which stops when this command ends.
 
     `address` takes precedence over the `SCHEMA_REGISTRY_*` environment variables.
     """
     from blumfeld.cli.servers.registry_variables import Variables
-    from blumfeld.launch.processes.console import HOST
-    from blumfeld.launch.processes.http_server import parse_address
     from blumfeld.launch.processes.registry import PASSWORD, PORT, RegistryProcess
-    from blumfeld.launch.seed.seed_file import superuser_properties
 
     variables = Variables(os.environ)
     host, port = parse_address("--registry", address)

@@ -13,11 +13,11 @@ from unittest.mock import MagicMock, Mock
 from click.testing import CliRunner
 
 from blumfeld.cli.commands import up
-from blumfeld.cli.servers import terminal
+from blumfeld.cli.servers import terminal, up_cluster, up_services, up_start
 from blumfeld.config.kafka_config import Layer
 from blumfeld.launch.cluster_control import port
-from blumfeld.launch.node_process import interpreter, main
-from blumfeld.launch.processes import console, registry, supervisor
+from blumfeld.launch.node_process import interpreter
+from blumfeld.launch.processes import registry
 from blumfeld.launch.processes.registry_environment import URL_PROPERTY
 from blumfeld.launch.running import conflicts, detach
 from blumfeld.launch.running.records import read_all_records
@@ -67,11 +67,11 @@ class FakeStart:
             bind_error=Mock(return_value=None),
         )
         owners = (
-            supervisor,
-            console,
+            up_cluster,
+            up_services,
             registry,
             port,
-            main,
+            up_start,
             detach,
             detach,
             terminal,

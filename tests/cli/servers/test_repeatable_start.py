@@ -13,10 +13,10 @@ from click.testing import CliRunner
 from blumfeld.cli.commands import doctor, status
 from blumfeld.cli.common.session import with_local_clusters
 from blumfeld.cli.doctor.diagnosis import Diagnosis, Finding
+from blumfeld.cli.servers import up_plan
 from blumfeld.launch.running.clusters import LocalCluster, read_clusters
 from blumfeld.launch.running.guidance import advise_cluster_restart, advise_restart
 from blumfeld.launch.running.records import Start, encode, read_record, record_path
-from blumfeld.launch.settings import resolution
 from blumfeld.node.errors import StartError
 from blumfeld.node.plan import PLAN_FILE
 from tests.cli.commands.fake_start import EXIT_CODE, REGISTRY_URL, FakeStart, ready_of
@@ -37,10 +37,10 @@ def up(tmp_path, monkeypatch):
 
 def start(up, line, variables=None):
     """Run `up`, and return the configuration of its first node."""
-    resolved, resolve = [], resolution.resolve
+    resolved, resolve = [], up_plan.resolve
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(os, "environ", {**os.environ, **(variables or {})})
-        patch.setattr(resolution, "resolve", lambda *a, **k: resolved.append(resolve(*a, **k)) or resolved[-1])
+        patch.setattr(up_plan, "resolve", lambda *a, **k: resolved.append(resolve(*a, **k)) or resolved[-1])
         result = up(line)
     assert result.exit_code == EXIT_CODE, result.output
     for directory in resolved[0].config.log_dirs:

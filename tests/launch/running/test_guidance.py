@@ -261,7 +261,7 @@ def test_a_refused_start_names_the_command_for_the_stopped_node(machine):
     record, command = without_node_1(machine, "id /shop"), "`blumfeld up -d --data /shop --node 1`"
     assert command in run("up -d --node 1 --port 9092")[1]
     with pytest.raises(StartError, match=command):
-        check_not_running(machine.node("id /shop"), [record], None, up_start.advise_restarts)
+        check_not_running(machine.node("id /shop"), [record], None, up_start._advise_restarts)
 
 
 @pytest.mark.parametrize("own_file", ["alice.properties", None])
