@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import signal
 import socket
 import subprocess
 import sys
@@ -106,6 +107,43 @@ def test_a_pipe_from_consume_to_produce_changes_no_value(kafka):
     printed = run("consume", "original", "--from-start", *servers, encoding="utf-8")
     run("produce", "copy", *servers, input=printed, encoding="utf-8")
     assert values(kafka, "copy") == values(kafka, "original")
+
+
+def test_a_group_prints_each_record_once_into_pipes(kafka):
+    lines = [f"{number:04} {'x' * 200}\n" for number in range(1000)]
+    lines[300] = f"{'long' * 50_000}\n"  # more than a pipe holds
+    topic, servers = kafka.topic("lines", partitions=1), ("-b", kafka.bootstrap_servers)
+    run("produce", topic, *servers, input="".join(lines))
+    consume = ("consume", topic, "--group", "readers", "--from-start", *servers)
+    assert run(*consume, "-n", "600") == "".join(lines[:600])
+    assert run(*consume, "-n", "400") == "".join(lines[600:])
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no background clusters")
+def test_a_background_cluster_is_found_and_stopped(tmp_path, monkeypatch):
+    for name in ("XDG_STATE_HOME", "XDG_RUNTIME_DIR"):
+        monkeypatch.setenv(name, str(tmp_path))
+    data, ready_file = ("--data", str(tmp_path / "data")), tmp_path / "ready.json"
+    run("up", "-d", "--port", "0", "--ready-file", str(ready_file), *data)
+    ready = json.loads(ready_file.read_text())
+    try:
+        run("produce", "greetings", "-b", ready["bootstrap_servers"], input="hello\n")
+        assert ready["bootstrap_servers"] in run("status", *data)
+        assert ready["bootstrap_servers"] in run("logs", *data)
+        run("down", *data)
+    except BaseException:
+        os.kill(ready["pid"], signal.SIGKILL)
+        raise
+    assert list(tmp_path.rglob(".kafka_cleanshutdown"))
+    assert "No cluster is running" in run("status", *data)
+
+
+@pytest.mark.skipif(sys.platform != "win32", reason="other systems have background clusters")
+@pytest.mark.parametrize("command", ["up -d --port 0", "status", "logs", "down"])
+def test_windows_refuses_the_commands_for_background_clusters(command):
+    done = subprocess.run([*BLUMFELD, *command.split()], capture_output=True, text=True, timeout=TIMEOUT_S)
+    assert done.returncode != 0
+    assert re.search("Error: .*Windows", done.stderr), done.stderr
 
 
 def test_the_commands_of_the_readme_and_the_console(tmp_path):
