@@ -96,6 +96,7 @@ def minimal(directory: Path, wheel: Path) -> None:
     shutil.copy(HERE / "no_linux_calls.py", packages)
     (packages / "no_linux_calls.pth").write_text("import no_linux_calls\n")
     run(python, "-c", "import select; assert not hasattr(select, 'epoll')")
+    run(python, "-I", "-c", "from blumfeld.env.platform import system; assert system.ALLOWS_OVERLAPPING_BINDS")
     run_tests(directory, ["every_platform", "extras"], *WITH_MACOS_FILE_LIMIT, python, **user)
     # The resolver fails if the wheel does not accept the service's pins.
     pip("install", wheel, *FASTAPI_SERVICE, python=python)
@@ -131,7 +132,7 @@ def conda(directory: Path, wheel: Path) -> None:
 
 def wine(directory: Path, wheel: Path) -> None:
     """Python for Windows under Wine, in a virtual environment."""
-    require("micromamba", "wine", "wineserver", "gcc")
+    require("micromamba", "wine", "wineserver", "gcc", "setarch")
     base = directory / "windows"
     create = ("micromamba", "create", "-qy", "-p", base, "-c", "conda-forge", "--platform", "win-64")
     run(*create, f"python={WINDOWS_PYTHON}", env={**os.environ, "CONDA_OVERRIDE_WIN": "10"})
@@ -140,15 +141,16 @@ def wine(directory: Path, wheel: Path) -> None:
         **os.environ,
         "WINEPREFIX": str(directory / "prefix"),
         "WINEPATH": f"Z:{base};Z:{base}/Library/bin".replace("/", "\\"),
-        "WINEDEBUG": "-all",
+        "WINEDEBUG": "-all,err+virtual",
         "WINEDLLOVERRIDES": "mscoree,mshtml=;winemenubuilder.exe=",
         "LANG": "C.UTF-8",
     }
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
+    launcher = without_address_randomization()
     # Python under Wine starts only if its standard streams are pipes.
-    piped = ("bash", "-o", "pipefail", "-c", 'echo | wine "$@" 2>&1 | cat', "wine")
+    piped = (*launcher, "bash", "-o", "pipefail", "-c", 'echo | wine "$@" 2>&1 | cat', "wine")
     try:
-        run("wine", "winecfg", "-v", "win10", env=environment)
+        run(*launcher, "wine", "winecfg", "-v", "win10", env=environment)
         run(*piped, base / "python.exe", "-m", "venv", "--without-pip", "venv", cwd=directory, env=environment)
         # pip evaluates markers for the platform it runs on, so the dependencies for Windows are listed here.
         needed = [item for item in (*requirements(), *requirements(*EXTRAS)) if "!= 'win32'" not in item]
@@ -159,6 +161,20 @@ def wine(directory: Path, wheel: Path) -> None:
         run_tests(directory, ["every_platform"], *piped, directory / "venv/Scripts/python.exe", env=environment)
     finally:
         subprocess.run(["wineserver", "--kill"], env=environment, check=False)  # affects only this prefix
+
+
+def without_address_randomization() -> tuple[str, ...]:
+    """Return the prefix of a command whose processes have their heap at a fixed address.
+
+    Windows keeps a page of shared data at 0x7ffe0000. Wine without its preloader, as Debian installs it, cannot reserve
+    that address, and Linux starts the heap at random within 1 GiB above 0x7d000000. If the heap covers the page, the
+    new process exits, and `CreateProcess` fails with WinError 1359.
+    """
+    prefix = ("setarch", "--addr-no-randomize")
+    if subprocess.run([*prefix, "true"], check=False).returncode == 0:
+        return prefix
+    print("Address randomization stays on, as in a container, so Wine can fail with WinError 1359.", flush=True)
+    return ()
 
 
 def adapt_to_wine_8(base: Path) -> None:
