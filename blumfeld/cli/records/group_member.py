@@ -13,13 +13,19 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.cli.common.output import warn
+from blumfeld.client.consumer.consumer import EARLIEST
 from blumfeld.client.consumer.group_consumer import MAX_POLL_INTERVAL_S, MAX_RECORDS, POLL_S, GroupConsumer
 from blumfeld.client.errors import NoBroker, NodeConnectionError, Rebalanced, RequestFailed
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from blumfeld.cli.records.record_writer import RecordWriter
+    from blumfeld.client.admin.gaps import Failure
+    from blumfeld.client.admin.topology import TopicPartition
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.client.consumer.consumer import Consumed
+    from blumfeld.client.consumer.membership import Partition
 
 RETRY_S: Final = 0.5
 _STUCK: Final = (
@@ -89,3 +95,23 @@ def _shares_output_with_errors() -> bool:
         return os.path.sameopenfile(sys.stdout.fileno(), sys.stderr.fileno())
     except (OSError, AttributeError):  # a stream is closed or has no descriptor
         return False
+
+
+class SkippingMember(PrintingMember):
+    """A member that starts in the available partitions without waiting for the others, as Kafka's consumer does."""
+
+    async def _reset_offsets(self, partitions: Collection[Partition]) -> dict[Partition, int]:
+        from blumfeld.client.admin.gaps import Gaps
+        from blumfeld.client.admin.partition_offsets import offsets_of_leader
+
+        gaps = Gaps(self._cluster, retry_s=0)
+
+        async def ask(leader: int, led: list[TopicPartition]) -> Mapping[TopicPartition, int | Failure]:
+            time = self._reset or EARLIEST
+            return await offsets_of_leader(gaps.cluster, leader, led, time, read_committed=self._reads_committed)
+
+        found = await gaps.from_leaders("the offset", partitions, ask)
+        offsets = {(topic, index): offset for (topic, index), offset in found.items() if offset is not None}
+        if partitions and not offsets:
+            await asyncio.sleep(RETRY_S)
+        return offsets

@@ -1,0 +1,291 @@
+"""Tests of what every read-only command and Kafka tool prints during an outage, in simulated time."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from contextlib import ExitStack
+from functools import cache
+from importlib import import_module
+from typing import NamedTuple
+
+import pytest
+
+from blumfeld.cli.kafka_tools import TOOLS
+from blumfeld.cli.main import COMMANDS
+from blumfeld.client.admin.transactions import Transactions
+from blumfeld.client.errors import RequestFailed
+from blumfeld.client.groups import Groups
+from tests.helpers.outages import (
+    DELETED_TOPIC,
+    HEALTHY,
+    NO_CONTROLLER,
+    NO_COORDINATOR,
+    NO_LEADER,
+    STATES,
+    TIERED_STATES,
+    outage,
+)
+
+AT_ONCE_S = 3
+RETRIES_S = 30
+PROBES_S = 6
+"""The time for the last requests, and for asking whether there is a controller."""
+
+
+class Gap(NamedTuple):
+    """An incomplete answer: the exit code of 0.10.0, and what standard error names."""
+
+    code: int
+    names: tuple[str, ...]
+
+
+def fails(*names):
+    return Gap(1, names)
+
+
+def warns(*names):
+    return Gap(0, names)
+
+
+def offline(gap):
+    return dict.fromkeys((NO_LEADER, NO_COORDINATOR, NO_CONTROLLER), gap)
+
+
+GROUPS, TRANSACTIONS, CONTROLLER = "__consumer_offsets-0", "__transaction_state-0", "active controller"
+LISTED = {NO_COORDINATOR: warns(GROUPS), NO_CONTROLLER: fails("broker 2", CONTROLLER)}
+ALL_LAGS = {
+    NO_LEADER: fails("notes-1"),
+    NO_COORDINATOR: fails("notes-1", GROUPS),
+    DELETED_TOPIC: warns("old-0", "archiver"),
+    NO_CONTROLLER: fails("notes-1", "broker 2", CONTROLLER),
+}
+REPORTS = {
+    "groups": ALL_LAGS,
+    "groups list --verbose": ALL_LAGS,
+    "groups --topic orders": LISTED,
+    "groups billing-1 --verbose": {},
+    "groups billing-2": {NO_CONTROLLER: fails("broker 2", CONTROLLER)},
+    "groups billing-3": {NO_COORDINATOR: fails("coordinator of group billing-3")},
+    "groups reader": offline(fails("notes-1")),
+    "groups reader --members": {},
+    "groups reader --export": {},
+    "groups archiver": {DELETED_TOPIC: warns("old-0")},
+    "groups worker": offline(fails("notes-1")),
+    "groups worker --dead-letters": offline(fails("notes-1")),
+    "transactions": {
+        NO_LEADER: warns("notes-1"),
+        NO_COORDINATOR: warns("notes-1", TRANSACTIONS),
+        NO_CONTROLLER: fails("notes-1", "broker 2"),
+    },
+    "transactions transfers": {
+        NO_LEADER: warns("notes-1"),
+        NO_COORDINATOR: warns("notes-1", GROUPS),
+        NO_CONTROLLER: fails("notes-1", "broker 2"),
+    },
+    "describe notes --verbose": offline(warns("notes-1")),
+    "describe orders --json": {},
+    "topics list": {},
+    "brokers list": {NO_CONTROLLER: warns("broker 2", CONTROLLER)},
+    "brokers describe 1": {},
+    "quorum": {NO_CONTROLLER: fails(CONTROLLER)},
+    "features": {},
+    "users list": {},
+    "quotas list": {},
+    "config --group reader": {},
+    "consume orders --from-start": {},
+    "kafka-consumer-groups --list": LISTED,
+    "kafka-consumer-groups --describe --all-groups": ALL_LAGS,
+    "kafka-consumer-groups --describe --group billing-1": {},
+    "kafka-consumer-groups --describe --group reader --state": {},
+    "kafka-get-offsets --topic notes": offline(warns("notes-1")),
+    "kafka-topics --describe": {},
+    "kafka-configs --describe --entity-type groups": LISTED,
+    "kafka-configs --describe --entity-type groups --entity-name reader": {},
+    "kafka-configs --describe --entity-type brokers": {NO_CONTROLLER: fails("broker 2")},
+    "kafka-broker-api-versions": {NO_CONTROLLER: fails("broker 2")},
+    "kafka-cluster cluster-id": {},
+    "kafka-console-consumer --topic notes --from-beginning --max-messages 10": offline(warns("notes-1")),
+}
+"""The gaps of each command line, by state. In every other state, its answer is complete."""
+UNCHANGED = ("acls list", "kafka-acls --list", "doctor", "kafka-metadata-quorum describe --status")
+"""Commands that print nothing by halves. A test below has their exit codes."""
+NOT_REPORTS = {
+    "changes the cluster": """produce clone reassign decommission elect-leaders kafka-console-producer topics:create
+        topics:alter topics:delete topics:purge brokers:alter acls:add acls:remove users:set users:remove quotas:set
+        quotas:remove""",
+    "runs or inspects local nodes": """up down status logs run console registry format token crash-test health dump-log
+        recover completion kafka-storage kafka-server-start zookeeper-server-start""",
+    "uses a control port or the registry": "fault snapshot clock schemas",
+    "only waits for a port or for brokers": "cub nc",
+}
+
+
+@pytest.fixture(scope="module")
+def clusters():
+    """Return a function that returns the shared cluster of a state."""
+    with ExitStack() as stack:
+        yield cache(lambda state: stack.enter_context(outage(state)))
+
+
+def test_every_command_is_classified():
+    known = {name for names in NOT_REPORTS.values() for name in names.split()}
+    for words in map(str.split, (*REPORTS, *UNCHANGED)):
+        known.add(":".join(words[:2]) if _subcommands(words[0]) else words[0])
+    for name in {*COMMANDS, *TOOLS} - known:
+        assert _subcommands(name), f"add {name} to REPORTS or NOT_REPORTS"
+        assert {f"{name}:{each}" for each in _subcommands(name)} <= known
+
+
+def _subcommands(name):
+    return getattr(import_module(COMMANDS[name][0]).command, "commands", {}) if name in COMMANDS else {}
+
+
+@pytest.mark.parametrize("line", REPORTS)
+@pytest.mark.parametrize("state", TIERED_STATES)
+def test_a_report_is_complete_at_once_or_names_its_gaps(clusters, state, line):
+    done, gap = clusters(state).run(line), REPORTS[line].get(state)
+    assert "being elected" not in done.err
+    assert "advertised.listeners" not in done.err
+    if gap is None:
+        assert (done.code, done.seconds < AT_ONCE_S) == (0, True), done
+        assert "Cannot read" not in done.err
+        assert "unknown" not in done.out.split()
+    else:
+        assert (done.code, done.seconds < RETRIES_S + PROBES_S) == (gap.code, True), done
+        assert [name for name in gap.names if name not in done.err] == []
+        assert done.out or line.startswith(("quorum", "groups billing")), "only a report of one thing may be empty"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("state", STATES)
+def test_checks_and_missing_names_keep_their_exit_codes(clusters, state):
+    run = clusters(state).run
+    assert [run(line).code for line in UNCHANGED] == [1, 1, state != DELETED_TOPIC, state == NO_CONTROLLER]
+    for line in ("groups nobody", "transactions nobody", "describe nobody", "groups --topic nobody"):
+        done = run(line)
+        assert (done.code, done.out) == (1, "")
+        assert "does not exist" in done.err or "no such topic" in done.err
+
+
+@pytest.mark.parametrize(
+    ("state", "expected"),
+    [
+        (NO_LEADER, {}),
+        (NO_COORDINATOR, {"billing-3": None}),
+        (DELETED_TOPIC, {"archiver": 8, "reader": 9, "worker": 21}),
+        (NO_CONTROLLER, {"billing-2": None}),
+    ],
+)
+def test_a_total_lag_is_right_or_unknown(clusters, state, expected):
+    lags = {"archiver": 18, "billing-1": 8, "billing-2": 8, "billing-3": 8, "reader": "unknown", "worker": "unknown"}
+    rows = json.loads(clusters(state).run("groups --json").out)
+    assert {row["group"]: row["lag"] for row in rows} == {name: lag for name, lag in (lags | expected).items() if lag}
+
+
+def test_each_format_has_its_own_mark_for_an_unknown_number(clusters):
+    run = clusters(NO_LEADER).run
+    rows = json.loads(run("groups reader --json").out)
+    assert [(row["committed"], row["end"], row["lag"]) for row in rows] == [(10, 10, 0), (2, "unknown", "unknown")]
+    assert [row["lag"] for row in json.loads(run("groups worker --json").out)] == [10, "unknown"]
+    assert [row["end"] for row in json.loads(run("describe notes --json").out)["partitions"]] == [10, None]
+    rows = json.loads(run("transactions transfers --json").out)["partitions"]
+    assert [(row["topic"], row["first_offset"], row["waiting"]) for row in rows] == [
+        ("notes", None, None),
+        ("orders", 10, []),
+    ]
+    lines = run("kafka-consumer-groups --describe --group reader").out.splitlines()
+    assert [line.split()[2:6] for line in lines[2:]] == [["0", "10", "10", "0"], ["1", "2", "-", "-"]]
+
+
+@pytest.mark.parametrize("line", ["groups", "groups reader", "groups worker", "topics", "describe notes"])
+def test_a_terminal_shows_the_gap_too(clusters, line):
+    done = clusters(NO_LEADER).run(line, terminal=True)
+    assert done.has_row("unknown")
+    assert "notes-1" in done.err
+
+
+def test_a_missing_coordinator_gives_no_verdict(clusters):
+    cluster = clusters(NO_COORDINATOR)
+    assert "does not exist" not in cluster.run("groups billing-3").err
+    assert "Hanging" not in cluster.run("transactions").out
+    with pytest.raises(RequestFailed, match=TRANSACTIONS):  # `--abort` of a producer ID relies on this
+        cluster.universe.run(Transactions(cluster.client).hanging())
+
+
+def test_a_dead_broker_is_not_up_without_a_controller(clusters):
+    rows = json.loads(clusters(NO_CONTROLLER).run("brokers --json").out)
+    assert [row["state"] for row in rows] == ["up", "unknown", "down"]
+
+
+def test_exports_resets_and_the_test_kit_are_all_or_nothing(clusters):
+    cluster = clusters(NO_LEADER)
+    for line in ("consume notes --from-start", "groups reader --reset --to-earliest --execute"):
+        done = cluster.run(line)
+        assert (done.code, done.out) == (1, "")
+        assert "being elected" not in done.err
+    assert cluster.run("groups reader --export").out.split() == ["notes,0,10", "notes,1,2"]
+    with pytest.raises(RequestFailed, match="notes-1"):
+        cluster.universe.run(Groups(cluster.client).summaries())
+
+
+@pytest.mark.slow
+def test_the_first_connection_and_timeout_keep_their_limits(clusters):
+    run = clusters(NO_LEADER).run
+    assert round(run("kafka-consumer-groups --describe --group reader --timeout 4000").seconds) == 4
+    assert round(run("kafka-consumer-groups --describe --group reader --timeout 45000").seconds) == 45
+    assert round(run("groups reader").seconds) == RETRIES_S
+    assert run("describe notes --json").seconds < AT_ONCE_S
+    for line, limit_s in (("groups", 10), ("transactions", 10), ("kafka-consumer-groups --list", 60)):
+        done = run(line, servers="kafka-3:9092")
+        assert (done.code, round(done.seconds)) == (1, limit_s)
+        assert "no broker could be reached" in done.out + done.err
+
+
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_a_report_outlasts_a_failover(is_paused):
+    with outage(HEALTHY) as cluster:
+        before, node = cluster.run("groups").out, cluster.cluster.nodes[2]
+        node.host.pause() if is_paused else node.kill()
+        assert cluster.run("groups billing-1").seconds < AT_ONCE_S
+        assert cluster.run("groups")[:3] == (0, before, "")
+
+
+@pytest.mark.slow
+def test_a_stalled_broker_costs_its_timeout_only_once():
+    with outage(NO_LEADER) as cluster:
+        cluster.cluster.nodes[2].host.pause()
+        for line in ("groups --verbose", "transactions", "kafka-consumer-groups --describe --all-groups"):
+            done = cluster.run(line)
+            assert (done.code, done.seconds < RETRIES_S + 2 * PROBES_S) == (1, True), done
+            assert done.out
+            assert "broker 2" in done.err
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("options", "count"), [("--from-beginning", 22), ("", 1), ("--group printers", 1)])
+def test_the_console_consumer_reads_a_partition_when_it_returns(options, count):
+    with outage(NO_LEADER) as cluster:
+
+        async def restart_and_produce():
+            await asyncio.sleep(65)  # longer than the tool's retries
+            await cluster.cluster.nodes[3].start()
+            await asyncio.sleep(15)
+            await cluster.produce("notes", 1, b"new")
+
+        cluster.universe.host("world").run(restart_and_produce())
+        done = cluster.run(f"kafka-console-consumer --topic notes {options} --max-messages {count}")
+        assert done.code == 0
+        assert done.out.split() == [*["x"] * 20, "open", "new"][-count:]
+
+
+@pytest.mark.parametrize("group", ["", "--group printers"])
+def test_the_console_consumer_reads_past_a_dead_leader_and_a_missing_one(group):
+    with outage(HEALTHY) as cluster:
+        cluster.cluster.nodes[3].kill()
+        for _ in ("the broker is still the leader", "it has been fenced"):
+            options = f"{group} --consumer-property enable.auto.commit=false --from-beginning --max-messages 10"
+            done = cluster.run(f"kafka-console-consumer --topic notes {options}")
+            assert (done.code, done.out.split(), done.seconds < 8) == (0, ["x"] * 10, True)
+            assert "notes-1" in done.err
+            cluster.universe.run(asyncio.sleep(15))
