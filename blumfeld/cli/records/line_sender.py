@@ -28,6 +28,8 @@ RECORDS_PER_BATCH = 500
 
 With acks=0 it is the maximum instead, because no response reports that a batch is too large and must be split.
 """
+RECORDS_PER_PARTITION = 16
+"""The lines that a batch aims to have for each of its partitions, because each partition costs a request."""
 RECORD_ERRORS = {
     ErrorCode.MESSAGE_TOO_LARGE,
     ErrorCode.RECORD_LIST_TOO_LARGE,
@@ -62,6 +64,8 @@ class LineSender:
     """The partition and base offset of the latest batch. The offset is -1 with acks=0."""
 
     _last: int = 0
+    _partitions: int = 1
+    """The number of partitions of the latest `send` call."""
     _lines: Sequence[NumberedMessage] = ()
     """The lines of the latest `send` call."""
     _written: list[NumberedMessage] = field(default_factory=list)
@@ -76,7 +80,8 @@ class LineSender:
         """Return the number of records per batch for a read of that many lines."""
         if self.acks == NO_ACKS:
             return RECORDS_PER_BATCH
-        return math.ceil(lines / max(lines // RECORDS_PER_BATCH, 1))
+        least = max(RECORDS_PER_BATCH, self._partitions * RECORDS_PER_PARTITION)
+        return math.ceil(lines / max(lines // least, 1))
 
     def _unsent(self) -> set[int]:
         return {number for number, _ in self._lines} - {number for number, _ in self._written}
@@ -95,6 +100,7 @@ class LineSender:
             return
         self._last, self._lines, self._written = lines[-1][0], lines, []
         by_partition = await self.producer.partitions_for(self.topic, [message for _, message in lines])
+        self._partitions = len(by_partition)
         for partition, positions in by_partition.items():
             await self._append(partition, lines if len(by_partition) == 1 else [lines[at] for at in positions])
 
@@ -160,6 +166,6 @@ async def send_all(
                 batch.append((number, message))
             if len(batch) == batch_size:
                 await sender.send(batch)
-                batch = []
+                batch, batch_size = [], sender.batch_size(len(lines))
         await sender.send(batch)
         sender.finish_lines(number)

@@ -50,6 +50,26 @@ async def test_later_batches_rotate_through_the_partitions_that_have_a_leader_no
     assert [await next_partition(producer) for _ in range(4)] == [3, 0, 1, 3]
 
 
+@pytest.mark.parametrize(("partitions", "requests"), [(30, 10 * 30), (300, 2 * 300)])
+async def test_lines_for_many_partitions_are_sent_in_larger_batches(partitions, requests):
+    producer, sent = RandomStartProducer(Metadata(*[1] * partitions)), []
+
+    async def append(topic, partition, messages, **_):
+        sent.append([int(message.value) for message in messages])
+
+    async def one_read():
+        yield [b"%d" % number for number in range(5000)]
+
+    def to_message(line):
+        return Message(line, partition=int(line) % partitions)
+
+    producer.append = append
+    sender = LineSender(producer, "t", -1, Codec.NONE, int, pytest.fail)
+    await send_all(one_read(), to_message, sender, SimpleNamespace(is_pending=False), None)
+    assert (len(sent), sender.sent) == (requests, 5000)
+    assert [number for batch in sent for number in batch if number % partitions == 7] == [*range(7, 5000, partitions)]
+
+
 async def test_a_key_or_a_partition_applies_even_without_a_leader():
     producer, keys = RandomStartProducer(Metadata(1, -1, -1)), [b"%d" % n for n in range(9)]
     assert [await next_partition(producer, Message(b"v", key)) for key in keys] == [partition_for(k, 3) for k in keys]
