@@ -164,6 +164,9 @@ class Overview:
         self.leaderless = 0
         self.under_replicated = 0
         """The number of under-replicated partitions in the cluster."""
+        self.internal_leaderless = 0
+        self.internal_under_replicated = 0
+        """How many of those partitions belong to internal topics, which the list of topics hides."""
         self.groups: dict[str, ReportedGroup] | None = None
         """The groups by ID, or None until they have been fetched."""
         self.has_all_groups = False
@@ -305,6 +308,9 @@ class Overview:
         self.user_topic_count = sum(not topic.is_internal for topic in topics.values())
         self.leaderless = sum(topic.leaderless for topic in topics.values())
         self.under_replicated = sum(topic.under_replicated for topic in topics.values())
+        internal = [topic for topic in topics.values() if topic.is_internal]
+        self.internal_leaderless = sum(topic.leaderless for topic in internal)
+        self.internal_under_replicated = sum(topic.under_replicated for topic in internal)
 
     async def _query_leaders(
         self, fetch: PartitionQuery, store: Callable[[Topic, int, int], None]

@@ -51,7 +51,7 @@ async def test_replicas_page_shows_leader_failover() -> None:
             )
             for row in page.rows():
                 ends = sorted(row[f"broker {broker}"] for broker in (1, 2, 3))
-                assert ends == ["○ in sync 2", "○ in sync 2", "● leader 2"]
+                assert ends == ["○ in sync, end offset 2", "○ in sync, end offset 2", "● leader, end offset 2"]
             cluster.brokers[3].kill()
             await surfer.until("/topics/orders/replicas", lambda page: "previously broker 3" in page.main)
             await surfer.until("/topics/orders/replicas", lambda page: page.main.count("no longer in sync") == 3)

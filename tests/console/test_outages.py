@@ -151,3 +151,9 @@ def test_a_dead_broker_is_not_online_without_a_controller():
         page = visit(cluster, lambda surfer: surfer.get("/brokers"))
     assert [row["state"] for row in page.rows("brokers")] == ["online", "no response", "offline"]
     assert "broker 2 does not respond" in page.text
+
+
+def test_the_status_line_says_how_many_partitions_are_internal():
+    with outage(NO_COORDINATOR) as cluster:
+        page = visit(cluster, lambda surfer: surfer.get("/topics"))
+    assert "3 partitions without a leader (2 internal) 7 partitions under-replicated (3 internal)" in page.text

@@ -38,7 +38,7 @@ def column(broker: int, states: ReplicaStates, *, is_alive: bool) -> Column[Part
 
     def cell_text(partition: Partition) -> str | None:
         found, state = role(partition), states.get(broker, {}).get(partition.index)
-        return found if found is None or state is None else f"{found} {texts.count(state['end'])}"
+        return found if found is None or state is None else f"{found}, end offset {texts.offset(state['end'])}"
 
     return Column(f"broker {broker}", cell_text, state=lambda partition: COLOURS.get(role(partition) or "", ""))
 
