@@ -12,8 +12,15 @@ QUICK_FAULTS = ("follower_is_down", "writes_are_rejected")
 THOROUGH_FAULTS = ("follower_cannot_fetch", "leader_has_no_power", "quorum_has_no_majority", "writes_stay_uncommitted")
 """The faults that the system tier runs against all operations. The others get a share of them."""
 SAMPLED_FAULTS = [fault for fault in FAULTS if fault not in (*QUICK_FAULTS, *THOROUGH_FAULTS)]
-ALWAYS = ("produce_with_acks_all", "shrink_isr", "reassign_to.replace_follower", "replace_voter")
-ONE_IN = 4
+ALWAYS = (
+    "produce_with_acks_all",
+    "shrink_isr",
+    "reassign_to.replace_follower",
+    "keep_healthy_leaders",
+    "replace_voter",
+)
+"""The operations that are in every share, because their result depends most on the kind of fault."""
+ONE_IN = 5
 
 
 @pytest.mark.parametrize("fault", [*QUICK_FAULTS, *(pytest.param(f, marks=pytest.mark.slow) for f in THOROUGH_FAULTS)])

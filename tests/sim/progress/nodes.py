@@ -1,13 +1,33 @@
-"""Operations that stop a second node or change the voters. Each leaves as many working nodes as it found.
+"""Operations that need the cluster for themselves, such as a restart of a second node.
 
-The rules are those of Apache Kafka's `BrokerHeartbeatManager`, `AddVoterHandler` and `RemoveVoterHandler`.
+Each leaves as many working nodes as it found. The rules are those of Apache Kafka's `BrokerHeartbeatManager`,
+`AddVoterHandler` and `RemoveVoterHandler`.
 """
 
 from __future__ import annotations
 
+import asyncio
+
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from tests.sim.progress.partitions import PREFERRED, elect, start_reassignment
+from tests.sim.progress.transactions import Producer
+from tests.sim.progress.world import DETECTION_S
+
+
+async def keep_healthy_leaders(actor):
+    """Once the fault is detected, it causes no further election of a controller, and fences no healthy broker."""
+    world = actor.world
+    topic = await actor.create_topic(world.healthy)
+    await actor.detected_fault()
+    controller = world.nodes[await actor.require("a controller is active", world.active_controller)].node
+
+    def epochs():
+        return {"quorum": controller._raft.leader_and_epoch.epoch, "partition": world.partition(topic).partition_epoch}
+
+    before = epochs()
+    await asyncio.sleep(DETECTION_S)
+    assert epochs() == before, f"the epochs have changed from {before} to {epochs()}"
 
 
 async def _stop(actor, node):
@@ -17,20 +37,22 @@ async def _stop(actor, node):
 
 
 async def restart_broker(actor, *, is_clean):
-    """Another replica takes over, and the broker later rejoins the ISR."""
+    """Another replica takes over, also a marker that is in flight, and the broker later rejoins the ISR."""
     world = actor.world
     node = world.nodes[world.spare]
     topic = await actor.create_topic([world.spare, world.first, world.victim], configs={"min.insync.replicas": 1})
     await actor.fault()
     await elect(actor, PREFERRED, [topic])
     await actor.require("the broker leads", lambda: world.partition(topic).leader == world.spare)
-    await actor.produce(topic)
+    producer = Producer(actor)
+    offset = await producer.begin(topic)
     if is_clean:
         await _stop(actor, node)
     else:
         node.cut_power()
+    await producer.commit()
     await actor.require("another replica leads", lambda: world.partition(topic).leader == world.first)
-    await actor.produce(topic)
+    await actor.require_offset("the new leader has the marker", topic, offset + 1)
     node.start()
     await actor.require("the broker has rejoined the ISR", lambda: world.spare in world.partition(topic).isr)
     await actor.produce(topic)

@@ -128,6 +128,8 @@ OPERATIONS: dict[str, Operation] = {
     **_column(shares.redeliver_records_of_stuck_member, GROUPS | SHARES),
     **_column(shares.archive_poison_record, GROUPS | SHARES, variants=POISONS),
     **_column(shares.delete_share_group_of_dead_member, GROUPS | SHARES),
+    **_column(transactions.complete_transaction_after_rejected_writes, is_exclusive=True, victims=FENCED),
+    **_column(nodes.keep_healthy_leaders, is_exclusive=True, needs_quorum=True),
     **_column(nodes.restart_last_running_replica, is_exclusive=True, victims=FENCED),
     **_column(nodes.restart_broker, is_exclusive=True, variants=_either("is_clean", "stop", "power_cut")),
     **_column(nodes.replace_voter, is_exclusive=True, needs_quorum=True),

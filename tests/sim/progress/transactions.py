@@ -5,6 +5,8 @@ The rules are those of Apache Kafka's `TransactionCoordinator` and `TransactionM
 
 from __future__ import annotations
 
+import asyncio
+
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from tests.sim.progress.actor import Rejected
@@ -164,6 +166,23 @@ async def commit_beside_an_unavailable_partition(actor, *, is_offline):
     await later.require_state("CompleteCommit", "")
     await actor.delete_topic(unavailable)
     await stuck.require_state("CompleteCommit", "")
+
+
+async def complete_transaction_after_rejected_writes(actor):
+    """The coordinator repeats the write that follows the last marker. No request asks for it."""
+    world = actor.world
+    topic = await actor.create_topic([world.first, world.victim])
+    producer = Producer(actor)
+    await producer.begin(topic)
+    await actor.fault()
+    await actor.require("the victim has left the ISR", lambda: world.victim not in world.partition(topic).isr)
+    await producer.commit()
+    await actor.configure(TRANSACTIONS, {"min.insync.replicas": 3})
+    await actor.configure(topic, {"min.insync.replicas": 1})
+    await actor.require_offset("the record is stable", topic, 1)
+    await asyncio.sleep(0.5)
+    await actor.configure(TRANSACTIONS, {"min.insync.replicas": 2})
+    await producer.require_state("CompleteCommit", "")
 
 
 async def expire_transactional_id_beside_an_open_transaction(actor):
