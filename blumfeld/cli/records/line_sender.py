@@ -2,6 +2,9 @@
 
 If a broker rejects a batch because of one record, the batch is split in half repeatedly until that record is isolated.
 Any other error ends the command.
+
+For a topic with many partitions, consecutive batches are merged. After a rejection the rest is sent batch by batch, so
+that merging changes neither the order of the errors nor which earlier lines are written before a stop.
 """
 
 from __future__ import annotations
@@ -29,7 +32,7 @@ RECORDS_PER_BATCH = 500
 With acks=0 it is the maximum instead, because no response reports that a batch is too large and must be split.
 """
 RECORDS_PER_PARTITION = 16
-"""The lines that a batch aims to have for each of its partitions, because each partition costs a request."""
+"""The lines for each partition at which merging ends, because each partition costs a request."""
 RECORD_ERRORS = {
     ErrorCode.MESSAGE_TOO_LARGE,
     ErrorCode.RECORD_LIST_TOO_LARGE,
@@ -80,8 +83,13 @@ class LineSender:
         """Return the number of records per batch for a read of that many lines."""
         if self.acks == NO_ACKS:
             return RECORDS_PER_BATCH
-        least = max(RECORDS_PER_BATCH, self._partitions * RECORDS_PER_PARTITION)
-        return math.ceil(lines / max(lines // least, 1))
+        return math.ceil(lines / max(lines // RECORDS_PER_BATCH, 1))
+
+    def merged_size(self, batch_size: int) -> int:
+        """Return the number of lines for the next `send` call, which is a multiple of `batch_size`."""
+        if self.acks == NO_ACKS:
+            return batch_size
+        return batch_size * math.ceil(self._partitions * RECORDS_PER_PARTITION / max(batch_size, RECORDS_PER_BATCH))
 
     def _unsent(self) -> set[int]:
         return {number for number, _ in self._lines} - {number for number, _ in self._written}
@@ -94,17 +102,43 @@ class LineSender:
         """Return how many input lines after the failed line `number` had already been sent to other partitions."""
         return sum(later > number for later, _ in self._written)
 
-    async def send(self, lines: Sequence[NumberedMessage]) -> None:
-        """Send the lines, preserving their order within each partition."""
+    async def send(self, lines: Sequence[NumberedMessage], batch_size: int | None = None) -> None:
+        """Send the lines, preserving their order within each partition. More than `batch_size` are merged batches."""
         if not lines:
             return
         self._last, self._lines, self._written = lines[-1][0], lines, []
         by_partition = await self.producer.partitions_for(self.topic, [message for _, message in lines])
         self._partitions = len(by_partition)
+        if batch_size is not None and len(lines) > batch_size:
+            await self._send_merged(by_partition, batch_size)
+            return
         for partition, positions in by_partition.items():
             await self._append(partition, lines if len(by_partition) == 1 else [lines[at] for at in positions])
 
+    async def _send_merged(self, by_partition: dict[int, list[int]], batch_size: int) -> None:
+        unsent = dict(by_partition)
+        for partition, positions in by_partition.items():
+            if await self._try_append(partition, [self._lines[at] for at in positions]) is not None:
+                break
+            del unsent[partition]
+        by_batch: dict[tuple[int, int], list[NumberedMessage]] = {}
+        for at, partition in sorted((at, partition) for partition, positions in unsent.items() for at in positions):
+            by_batch.setdefault((at // batch_size, partition), []).append(self._lines[at])
+        for (_, partition), lines in by_batch.items():
+            await self._append(partition, lines)
+
     async def _append(self, partition: int, lines: Sequence[NumberedMessage]) -> None:
+        if (rejection := await self._try_append(partition, lines)) is None:
+            return
+        if len(lines) == 1:
+            self.on_failure(lines[0][0], str(rejection))
+            return
+        middle = len(lines) // 2
+        await self._append(partition, lines[:middle])
+        await self._append(partition, lines[middle:])
+
+    async def _try_append(self, partition: int, lines: Sequence[NumberedMessage]) -> RequestFailed | None:
+        """Write the lines as one batch, or return the error if one of their records can have caused it."""
         try:
             messages = [message for _, message in lines]
             offset = await self.producer.append(
@@ -121,15 +155,10 @@ class LineSender:
         except RequestFailed as error:
             if error.code not in RECORD_ERRORS:
                 raise
-            if len(lines) == 1:
-                self.on_failure(lines[0][0], str(error))
-                return
-            middle = len(lines) // 2
-            await self._append(partition, lines[:middle])
-            await self._append(partition, lines[middle:])
-        else:
-            self.sent, self.position = self.sent + len(lines), (partition, offset)
-            self._written += lines
+            return error
+        self.sent, self.position = self.sent + len(lines), (partition, offset)
+        self._written += lines
+        return None
 
 
 async def send_all(
@@ -147,6 +176,7 @@ async def send_all(
     async for lines in source:
         batch: list[NumberedMessage] = []
         batch_size = sender.batch_size(len(lines))
+        merged_size = sender.merged_size(batch_size)
         for line in lines:
             number += 1
             try:
@@ -154,7 +184,7 @@ async def send_all(
                     raise record_json.InvalidRecordJson(line.reason)
                 message = to_message(line)
             except record_json.InvalidRecordJson as error:
-                await sender.send(batch)
+                await sender.send(batch, batch_size)
                 batch = []
                 sender.on_failure(number, str(error))
                 continue
@@ -164,8 +194,8 @@ async def send_all(
                 if message.value is None:
                     await tombstones.check(message)
                 batch.append((number, message))
-            if len(batch) == batch_size:
-                await sender.send(batch)
-                batch, batch_size = [], sender.batch_size(len(lines))
-        await sender.send(batch)
+            if len(batch) == merged_size:
+                await sender.send(batch, batch_size)
+                batch, merged_size = [], sender.merged_size(batch_size)
+        await sender.send(batch, batch_size)
         sender.finish_lines(number)

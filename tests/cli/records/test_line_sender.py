@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from types import SimpleNamespace
 
 import pytest
 
-from blumfeld.cli.records.line_sender import LineSender, send_all
+from blumfeld.cli.records import line_sender
+from blumfeld.cli.records.line_sender import LineSender, Stopped, send_all
 from blumfeld.cli.records.produce_options import ProduceOptions
 from blumfeld.cli.records.record_conversion import create_converter
-from blumfeld.client.errors import ClientError, Closed
+from blumfeld.client.errors import ClientError, Closed, RequestFailed
 from blumfeld.client.producer.partitioner import partition_for
 from blumfeld.client.producing import Message, Producer, RandomStartProducer
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.compression import Codec
+from blumfeld.protocol.errors import ErrorCode
 
 
 class Metadata:
@@ -68,6 +71,43 @@ async def test_lines_for_many_partitions_are_sent_in_larger_batches(partitions, 
     await send_all(one_read(), to_message, sender, SimpleNamespace(is_pending=False), None)
     assert (len(sent), sender.sent) == (requests, 5000)
     assert [number for batch in sent for number in batch if number % partitions == 7] == [*range(7, 5000, partitions)]
+
+
+@pytest.mark.parametrize("stops", [False, True])
+@pytest.mark.parametrize("partitions", [40, 100, 300])
+async def test_merged_batches_report_the_same_lines_and_write_no_fewer(monkeypatch, partitions, stops):
+    async def produce():
+        producer, written, reported = RandomStartProducer(Metadata(*[1] * partitions)), [], []
+
+        async def append(topic, partition, messages, **_):
+            numbers = [int(message.value) for message in messages]
+            if {790, 899, 1110, 1710, 2900}.intersection(numbers):
+                raise RequestFailed(ErrorCode.INVALID_RECORD, "producing")
+            written.extend(numbers)
+
+        async def one_read():
+            yield [b"%d" % number for number in range(1, 3201)]
+
+        def on_failure(number, _):
+            reported.append(number)
+            if stops:
+                raise Stopped(number)
+
+        def to_message(line):
+            return Message(line, partition=int(line) % partitions)
+
+        producer.append = append
+        sender = LineSender(producer, "t", -1, Codec.NONE, int, on_failure)
+        with suppress(Stopped):
+            await send_all(one_read(), to_message, sender, SimpleNamespace(is_pending=False), None)
+        assert sorted(written, key=lambda n: n % partitions) == sorted(set(written), key=lambda n: (n % partitions, n))
+        assert sender.count_sent_after(reported[0]) == sum(n > reported[0] for n in written) or not stops
+        return reported, set(written)
+
+    reported, written = await produce()
+    monkeypatch.setattr(line_sender, "RECORDS_PER_PARTITION", 1)
+    reported_singly, written_singly = await produce()
+    assert (reported, written_singly - written) == (reported_singly, set())
 
 
 async def test_a_key_or_a_partition_applies_even_without_a_leader():
