@@ -32,6 +32,11 @@ def kafka():
         yield kafka
 
 
+@pytest.fixture
+def batches_at_once(monkeypatch):
+    monkeypatch.setattr(loading, "SINGLE_TOPICS", 0)
+
+
 def load(kafka, topics, *, refresh_timestamps=False, **options):
     seed = read_seed({"topics": topics, "refresh_timestamps": refresh_timestamps})
     return kafka.universe.run(apply_seed(kafka._cluster, seed, **options))
@@ -72,6 +77,7 @@ def test_the_progress_names_what_each_request_is_for(kafka):
     ]
 
 
+@pytest.mark.usefixtures("batches_at_once")
 def test_a_batch_shares_every_request_except_produce(kafka, monkeypatch):
     monkeypatch.setattr(loading, "BATCH_TOPICS", 10)
     records = [{"value": str(number), "partition": number % 2, "timestamp": 5} for number in range(4)]
@@ -98,12 +104,14 @@ def test_a_batch_shares_every_request_except_produce(kafka, monkeypatch):
     ],
     ids=["topics", "partitions", "records"],
 )
+@pytest.mark.usefixtures("batches_at_once")
 def test_a_batch_has_limits(topics, sizes):
     assert [len(batch) for batch in loading._batches(read_seed({"topics": topics}).topics)] == sizes
 
 
 @pytest.mark.parametrize("undo_failure", [False, True])
 @pytest.mark.parametrize("fault", [*BAD_SETTINGS, *BAD_RECORDS])
+@pytest.mark.usefixtures("batches_at_once")
 def test_the_first_bad_topic_is_reported_and_no_other_is_left_without_its_records(kafka, fault, undo_failure):
     bad, message = (BAD_SETTINGS | BAD_RECORDS)[fault]
     topics = {"a": GOOD, "b": GOOD, "c": bad, "d": GOOD, "e": {"partitions": 0}, "f": GOOD}
@@ -113,6 +121,20 @@ def test_the_first_bad_topic_is_reported_and_no_other_is_left_without_its_record
     assert record_counts(kafka) == {"a": 2, "b": 2, **kept}
 
 
+@pytest.mark.parametrize("fault", BAD_RECORDS)
+def test_a_small_seed_creates_no_topic_after_a_rejected_record(kafka, fault):
+    bad, message = BAD_RECORDS[fault]
+    with pytest.raises((RequestFailed, ValueError), match=message):
+        load(kafka, {"a": GOOD, "b": {}, "c": bad, "d": GOOD, "e": {}})
+    assert record_counts(kafka) == {"a": 2, "b": 0, "c": 0}
+
+
+def test_each_of_the_first_topics_with_records_ends_its_batch():
+    topics = {"a": {}, "b": {}} | {f"t{number}": GOOD for number in range(15)}
+    assert [len(batch) for batch in loading._batches(read_seed({"topics": topics}).topics)] == [3, *[1] * 9, 5]
+
+
+@pytest.mark.usefixtures("batches_at_once")
 def test_names_that_collide_are_rejected_within_one_seed(kafka):
     with pytest.raises(RequestFailed, match="creating topic a_b: INVALID_TOPIC"):
         load(kafka, {"a.b": GOOD, "a_b": GOOD})
@@ -120,6 +142,7 @@ def test_names_that_collide_are_rejected_within_one_seed(kafka):
 
 
 @pytest.mark.parametrize("undo_failure", [False, True])
+@pytest.mark.usefixtures("batches_at_once")
 def test_a_topic_that_another_client_creates_meanwhile_is_left_alone(kafka, undo_failure):
     any_broker = kafka._cluster.any_broker
 
@@ -135,12 +158,14 @@ def test_a_topic_that_another_client_creates_meanwhile_is_left_alone(kafka, undo
     assert record_counts(kafka) == {"a": 2, "b": 0} | ({} if undo_failure else {"c": 2})
 
 
+@pytest.mark.usefixtures("batches_at_once")
 def test_an_existing_topic_in_a_batch_is_refilled(kafka):
     kafka.topic("b")
     assert load(kafka, dict.fromkeys("abc", GOOD), refill=["b"]) == ["a", "c"]
     assert record_counts(kafka) == {"a": 2, "b": 2, "c": 2}
 
 
+@pytest.mark.usefixtures("batches_at_once")
 def test_a_cancellation_finishes_the_batch_and_starts_no_other(kafka, monkeypatch):
     monkeypatch.setattr(loading, "BATCH_TOPICS", 2)
     any_broker = kafka._cluster.any_broker
