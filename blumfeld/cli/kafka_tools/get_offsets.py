@@ -68,7 +68,9 @@ async def _print_offsets(cluster: ClusterClient, options: Namespace) -> None:
     if not partitions:
         raise ValueError("no partition matches the options. List the topics with kafka-topics --list.")
     gaps = Gaps(cluster)
-    results = await gaps.ask_leaders(partitions, lambda node, led: offsets_of_leader(gaps.cluster, node, led, time))
+    results = await gaps.ask_leaders(
+        "listing offsets", partitions, lambda node, led: offsets_of_leader(gaps.cluster, node, led, time)
+    )
     for key in sorted(results, key=str):  # Kafka puts partition 10 before 2
         if isinstance(result := results[key], Exception):
             print(f"Skip getting offsets for topic-partition {key} due to error: {result}", file=sys.stderr)
