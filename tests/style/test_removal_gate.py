@@ -48,7 +48,7 @@ ALLOWED = {
     "storage/segment/log_segment.py": {
         "create": Cause.NO_RECORDS,
         "rename": Cause.MARKED,
-        "seal": Cause.NO_RECORDS,
+        "trim": Cause.NO_RECORDS,
         "truncate_to": Cause.SAVED,
     },
     "storage/segment/txn_index.py": dict.fromkeys(("append", "truncate", "reset"), Cause.NO_RECORDS),
