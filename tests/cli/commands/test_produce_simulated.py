@@ -86,10 +86,10 @@ def test_no_record_is_written_with_a_schema_id_of_an_earlier_cluster(cli, monkey
             restore("before encoding")
             yield lines
 
-    async def restoring_send(sender, lines, send=produce.LineSender.send):
+    async def restoring_send(sender, lines, batch_size, send=produce.LineSender.send):
         if lines:
             restore("before sending")
-        await send(sender, lines)
+        await send(sender, lines, batch_size)
 
     monkeypatch.setattr(produce, "Sender", create_sender)
     monkeypatch.setattr(produce, "read_input", restoring_input)
