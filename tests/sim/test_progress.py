@@ -20,7 +20,7 @@ ALWAYS = (
     "replace_voter",
 )
 """The operations that are in every share, because their result depends most on the kind of fault."""
-ONE_IN = 5
+ONE_IN = 6
 
 
 @pytest.mark.parametrize("fault", [*QUICK_FAULTS, *(pytest.param(f, marks=pytest.mark.slow) for f in THOROUGH_FAULTS)])
