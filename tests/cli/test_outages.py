@@ -168,6 +168,13 @@ def test_checks_and_missing_names_keep_their_exit_codes(clusters, state):
         assert "does not exist" in done.err or "no such topic" in done.err
 
 
+@pytest.mark.parametrize("kind", ["topics", "brokers"])
+def test_a_missing_name_is_not_a_gap(clusters, kind):
+    done = clusters(DELETED_TOPIC).run(f"kafka-configs --describe --all --entity-type {kind} --entity-name 9")
+    assert (done.code, done.err) == (1, "")
+    assert done.out.startswith("Error while executing the command")
+
+
 @pytest.mark.parametrize(
     ("state", "expected"),
     [
@@ -226,6 +233,17 @@ def test_exports_resets_and_the_test_kit_are_all_or_nothing(clusters):
         assert "being elected" not in done.err
     assert cluster.run("groups reader --export").out.split() == ["notes,0,10", "notes,1,2"]
     with pytest.raises(RequestFailed, match="notes-1"):
+        cluster.universe.run(Groups(cluster.client).summaries())
+
+
+def test_a_change_of_all_groups_and_the_test_kit_need_every_coordinator(clusters):
+    cluster = clusters(NO_COORDINATOR)
+    before = cluster.run("groups billing-1").out
+    for action in ("--reset-offsets --topic orders --to-earliest --execute", "--delete"):
+        done = cluster.run(f"kafka-consumer-groups {action} --all-groups --timeout 2000")
+        assert (done.code, GROUPS in done.out) == (1, True), done
+    assert cluster.run("groups billing-1").out == before
+    with pytest.raises(RequestFailed, match=GROUPS):
         cluster.universe.run(Groups(cluster.client).summaries())
 
 

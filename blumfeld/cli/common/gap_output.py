@@ -18,15 +18,14 @@ NO_CONTROLLER = (
 )
 
 
-async def print_gaps(gaps: Gaps, *, may_fail: bool = True) -> int:
-    """Name each gap, and return the exit code. It is 1 if a lookup has failed, unless the report may not fail."""
-    has_failed = may_fail and gaps.has_failed
+async def print_gaps(gaps: Gaps) -> int:
+    """Name each gap, and return the exit code. It is 1 if a lookup has failed."""
     sys.stdout.flush()
     for line in gaps.lines():
-        print(f"{'Error' if has_failed else 'Warning'}: {line}", file=sys.stderr)
+        print(f"{'Error' if gaps.has_failed else 'Warning'}: {line}", file=sys.stderr)
     if gaps.has_failed and gaps.silent_brokers:
         print(await unreachable_advice(gaps.cluster), file=sys.stderr)
-    return int(has_failed)
+    return int(gaps.has_failed)
 
 
 async def unreachable_advice(cluster: ClusterClient) -> str:

@@ -209,12 +209,15 @@ async def _describe_resources(cluster: ClusterClient, kind: str, wanted: str | N
     gaps = Gaps(cluster)
     existing = await _existing(cluster, gaps, kind, wanted)
     for name in existing if wanted is None else [wanted]:
-        settings = []
-        if name in existing or show_all or kind == "groups":  # a group can have configs before it exists
+        if name in existing:
             describe = partial(Configs(gaps.cluster).describe, _RESOURCES[kind], name)
             if (found := await gaps.attempt(f"the configs of {kind[:-1]} {name}", describe)) is None:
                 continue
-            settings = [setting for setting in found if setting.is_own or show_all]
+        elif show_all or kind == "groups":  # a group can have configs before it exists
+            found = await Configs(cluster).describe(_RESOURCES[kind], name)
+        else:
+            found = []
+        settings = [setting for setting in found if setting.is_own or show_all]
         may_be_unlisted = kind == "groups" and gaps.lines()
         if name not in existing and not settings and not may_be_unlisted:
             print(f"The {kind[:-1]} '{name}' doesn't exist and doesn't have dynamic config.")

@@ -108,6 +108,20 @@ async def describe_partitions(
     return {key: state for key, state in states.items() if key.partition == partition}
 
 
+async def check_coordinators(cluster: ClusterClient, topic: str, what: str) -> None:
+    """Wait until every partition of an internal topic has a leader, or else raise RequestFailed about `what`.
+
+    No broker lists the groups or transactions of a partition without a leader, and none reports an error for it.
+    """
+
+    async def attempt() -> None:
+        for key, state in partition_states(await cluster.metadata([topic])).items():
+            if state.is_offline:
+                raise RequestFailed(ErrorCode.COORDINATOR_NOT_AVAILABLE, what, f"{key} has no leader")
+
+    await cluster.retry(attempt)
+
+
 def partition_states(metadata: MetadataResponse) -> dict[TopicPartition, PartitionState]:
     """Extract the state of every partition from a Metadata response."""
     states = {
