@@ -58,19 +58,30 @@ async def produce_beside_a_partition_below_min_isr(actor):
 
 
 async def shrink_isr_under_load(actor):
-    """A follower leaves the ISR if it has not reached the log end for a while, however often it fetches."""
+    """A follower leaves the ISR if it has not reached the log end for a while, however often it fetches.
+
+    It does so even if the ISR then falls below its minimum. That stops the high watermark, so the follower may rejoin.
+    """
     world = actor.world
     topic = await actor.create_topic()
+    strict = await actor.create_topic(suffix="-strict", configs={"min.insync.replicas": 3})
 
-    async def write():
+    async def write(topic):
         while True:
             await actor.produce(topic, actor.batch(size=1_000), acks=1)
             await asyncio.sleep(0.25)
 
+    def has_left_strict():
+        partition = world.partition(strict)
+        return world.victim not in partition.isr or partition.partition_epoch > strict_epoch
+
     await actor.fault()
-    actor.in_background(write())
+    strict_epoch = world.partition(strict).partition_epoch
+    actor.in_background(write(topic))
+    actor.in_background(write(strict))
     healthy = {world.first, world.second}
     await actor.require("only the victim has left the ISR", lambda: set(world.partition(topic).isr) == healthy)
+    await actor.require("the ISR has fallen below its minimum", has_left_strict)
     await actor.produce(topic)
 
 

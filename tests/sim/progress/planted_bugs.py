@@ -35,6 +35,16 @@ def count_any_fetch_as_caught_up(patch: Patcher) -> None:
     patch.setattr(LeaderState, "mark_caught_up", mark_caught_up)
 
 
+def keep_isr_at_its_minimum(patch: Patcher) -> None:
+    """Remove no lagging follower from an ISR that has only min.insync.replicas members."""
+
+    def shrink(self, now):
+        return len(self.isr.committed) > self.min_in_sync and original(self, now)
+
+    original = LeaderState.shrink
+    patch.setattr(LeaderState, "shrink", shrink)
+
+
 def forget_rejected_topic_deletion(patch: Patcher) -> None:
     """Let a topic's deletion replace the tombstones that an earlier one has yet to write."""
 
@@ -138,6 +148,7 @@ class Cell(NamedTuple):
 
 PLANTS: dict[Callable[[Patcher], None], Cell] = {
     count_any_fetch_as_caught_up: Cell("follower_is_slow", "shrink_isr_under_load"),
+    keep_isr_at_its_minimum: Cell("follower_is_slow", "shrink_isr_under_load"),
     forget_rejected_topic_deletion: Cell("writes_are_rejected", "remove_offsets_of_deleted_topics"),
     replace_replica_only_with_full_isr: Cell("follower_is_down", "reassign_to.replace_follower"),
     delete_records_on_fenced_replicas_too: Cell("follower_is_down", "delete_records"),
