@@ -138,6 +138,8 @@ def test_a_missing_coordinator_gives_no_verdict():
         page = await surfer.get("/groups/group?id=billing-3")
         assert page.status == 503
         assert "at least 5 groups" in page.text
+        (old,) = [row for row in (await surfer.get("/topics")).rows() if row["topic"] == "old"]
+        assert (old["lag"], old["progress"]) == ("–", "lag unknown")
         page = await surfer.send(await surfer.get("/transactions"), "Find hanging transactions")
         assert "the search is incomplete" in page.main
         assert TRANSACTIONS in page.main

@@ -5,9 +5,10 @@ from __future__ import annotations
 from starlette.responses import Response
 
 from blumfeld.console import texts
-from blumfeld.console.overview import Topic
+from blumfeld.console.overview import Overview, Topic
 from blumfeld.console.page import Page
 from blumfeld.console.pages.groups import PROGRESS_HINT, lag_column
+from blumfeld.console.progress import UNKNOWN_LAG
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.templating import url
 from blumfeld.console.visit import Visit
@@ -22,6 +23,14 @@ def topic_status(topic: Topic) -> texts.Status:
     if topic.under_replicated:
         return texts.Status(topic.under_replicated, f"{topic.under_replicated} under-replicated")
     return texts.Status(0, "healthy")
+
+
+def _progress(overview: Overview, topic: Topic) -> texts.Status | None:
+    """Return the status of the topic's worst group, which may be one that could not be listed."""
+    statuses = [overview.progress.status(group, topic.name) for group in topic.readers]
+    if statuses and not overview.has_all_groups:
+        statuses.append(UNKNOWN_LAG)
+    return max(statuses, default=None)
 
 
 COLUMNS: tuple[Column[Topic], ...] = (
@@ -48,7 +57,7 @@ async def topics(visit: Visit) -> Response:
     rows = [topic for topic in known if not topic.is_internal or "internal" in visit.query]
     progress: Column[Topic] = Column(
         "progress",
-        lambda topic: max((visit.overview.progress.status(group, topic.name) for group in topic.readers), default=None),
+        lambda topic: _progress(visit.overview, topic),
         link=lambda topic: url("topics", topic.name, "groups") if topic.readers else "",
         hint=f"consumer groups' {PROGRESS_HINT}",
     )
