@@ -64,7 +64,7 @@ async def test_commands_and_the_console_leave_an_advertised_cluster_unchanged(ka
         for line, code in (("topics purge", 1), ("produce --key k --tombstone", 1), ("consume --from-start", 1)):
             done = blumfeld(*line.split(), topic, bootstrap=address)
             assert (done.returncode, "belongs to another cluster" in done.stderr) == (code, True), done.stderr
-        for line in ("topics", "groups", f"describe {topic} --verbose"):
+        for line in ("topics", "groups", "brokers", f"describe {topic} --verbose"):
             assert blumfeld(*line.split(), bootstrap=address).returncode == 0
         assert "belongs to another cluster" in blumfeld("doctor", address).stdout
         async with Surfer(address) as surfer:
