@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import sys
 from contextlib import ExitStack
 from functools import cache
 from importlib import import_module
@@ -11,11 +12,15 @@ from typing import NamedTuple
 
 import pytest
 
+from blumfeld.cli.common.gap_output import print_gaps
 from blumfeld.cli.kafka_tools import TOOLS
 from blumfeld.cli.main import COMMANDS
+from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.admin.transactions import Transactions
-from blumfeld.client.errors import RequestFailed
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.errors import HandshakeFailed, LoginFailed, RequestFailed, WrongCluster
 from blumfeld.client.groups import Groups
+from blumfeld.protocol.errors import ProtocolError
 from tests.helpers.outages import (
     DELETED_TOPIC,
     HEALTHY,
@@ -223,6 +228,33 @@ def test_a_missing_coordinator_gives_no_verdict(clusters):
 def test_a_dead_broker_is_not_up_without_a_controller(clusters):
     rows = json.loads(clusters(NO_CONTROLLER).run("brokers --json").out)
     assert [row["state"] for row in rows] == ["up", "unknown", "down"]
+
+
+@pytest.mark.parametrize("error", [WrongCluster, HandshakeFailed, LoginFailed, ProtocolError])
+def test_brokers_are_listed_whatever_answers_at_an_advertised_address(clusters, monkeypatch, error):
+    cluster, send = clusters(DELETED_TOPIC), ClusterClient.broker
+
+    async def refuse_broker_2(client, node, *arguments, **options):
+        if node == 2:
+            raise error("refused")
+        return await send(client, node, *arguments, **options)
+
+    monkeypatch.setattr(ClusterClient, "broker", refuse_broker_2)
+    done = cluster.run("brokers --json")
+    assert (done.code, [row["state"] for row in json.loads(done.out)]) == (0, ["up"] * 3)
+    assert done.err == "Warning: Cannot read the state of broker 2: refused\n"
+
+
+@pytest.mark.parametrize("closed", ["stdout", "stderr"])
+def test_gaps_survive_a_closed_stream_and_stay_out_of_the_report(clusters, capsys, monkeypatch, closed):
+    cluster = clusters(NO_LEADER)
+    gaps = Gaps(cluster.client)
+    gaps.note("the offsets", "there is no leader")
+    with monkeypatch.context() as patch:
+        patch.setattr(sys, closed, None)  # as after `>&-` or `2>&-`
+        assert cluster.universe.run(print_gaps(gaps)) == 0
+    out, err = capsys.readouterr()
+    assert (out, "no leader" in err) == ("", closed == "stdout")
 
 
 def test_exports_resets_and_the_test_kit_are_all_or_nothing(clusters):

@@ -20,7 +20,10 @@ NO_CONTROLLER = (
 
 async def print_gaps(gaps: Gaps) -> int:
     """Name each gap, and return the exit code. It is 1 if a lookup has failed."""
-    sys.stdout.flush()
+    if sys.stdout is not None:
+        sys.stdout.flush()
+    if sys.stderr is None:  # after `2>&-`, `print` would write into the report
+        return int(gaps.has_failed)
     for line in gaps.lines():
         print(f"{'Error' if gaps.has_failed else 'Warning'}: {line}", file=sys.stderr)
     if gaps.has_failed and gaps.silent_brokers:
