@@ -43,7 +43,7 @@ def add_stray_logs(data):
             file.write(b"\xff")
 
 
-@pytest.mark.parametrize("end", ["stopped", "killed"])
+@pytest.mark.parametrize("end", [pytest.param("stopped", marks=pytest.mark.full), "killed"])
 def test_apache_kafka_starts_on_a_directory_with_many_stray_logs(tmp_path, end):
     data, jars = tmp_path / "data", require_java()
     with Cluster(data=data) as cluster:

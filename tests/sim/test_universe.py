@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.sim.universe.faults import FAULTS
-from tests.sim.universe.planted_bugs import PLANTS, Patcher
+from tests.sim.universe.planted_bugs import PLANTS, Patcher, acknowledge_retries_before_flush, truncate_without_a_copy
 from tests.sim.universe.runner import find, run_seed, run_seeds
 from tests.sim.universe.world import SECONDS
 
@@ -27,10 +27,12 @@ REGRESSION_SEEDS = (521, 615, 622, 724, 900079, 460370792)
 """
 PARTS = 6
 """The number of tests among which the seeds are split, so that they can run in parallel."""
+SLOWLY_FOUND = (acknowledge_retries_before_flush, truncate_without_a_copy)
+"""The planted bugs that take much longer to detect than the others."""
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("part", [0, 1, *(pytest.param(n, marks=pytest.mark.full) for n in range(2, PARTS))])
+@pytest.mark.parametrize("part", [0, *(pytest.param(n, marks=pytest.mark.full) for n in range(1, PARTS))])
 def test_cluster_invariants_hold_under_faults(part: int) -> None:
     count = SEEDS // PARTS
     counts: Counter[str] = Counter()
@@ -60,7 +62,11 @@ def test_simulation_is_deterministic(seconds: float) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("plant", PLANTS, ids=lambda plant: plant.__name__)
+@pytest.mark.parametrize(
+    "plant",
+    [pytest.param(plant, marks=pytest.mark.full) if plant in SLOWLY_FOUND else plant for plant in PLANTS],
+    ids=lambda plant: plant.__name__,
+)
 def test_planted_bug_is_detected(plant: Callable[[Patcher], None]) -> None:
     """Try the known seed first, then the others that pass without the bug."""
     known = PLANTS[plant]

@@ -249,7 +249,7 @@ def test_an_error_at_any_call_of_a_recovery_loses_nothing(code: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("code", [errno.EIO, errno.ENOSPC])
+@pytest.mark.parametrize("code", [pytest.param(errno.EIO, marks=pytest.mark.full), errno.ENOSPC])
 def test_an_error_at_any_call_of_a_compaction_loses_nothing(code: int) -> None:
     failed = 0
     for number in range(1_000):

@@ -17,7 +17,7 @@ SHUFFLE = """
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("seed", "workers"), [(1, 0), (2, 2)])
+@pytest.mark.parametrize(("seed", "workers"), [(1, 0), pytest.param(2, 2, marks=pytest.mark.full)])
 def test_the_example_passes_in_random_order(tmp_path, seed, workers):
     files = {path.stem: path.read_text() for path in PROJECT.glob("*.py")}
     options = ("-c", shutil.copy(PROJECT / "pytest.ini", tmp_path), "-n", str(workers))

@@ -32,9 +32,13 @@ def command(options, form):
     ("form", "options", "expected"),
     [
         ("memory", "--scenario kill-after-commit", [("wrong", "forgotten-state", "totals")]),
-        ("unchecked", "--scenario reject-output", [("lost", "ignored-error", "letters")]),
-        ("unchecked", "--scenario reject-output --ignore-topic letters", []),
-        ("retry", "--scenario kill-after-commit", [("lost", "early-commit", "invoices")]),
+        pytest.param(
+            "unchecked", "--scenario reject-output", [("lost", "ignored-error", "letters")], marks=pytest.mark.full
+        ),
+        pytest.param("unchecked", "--scenario reject-output --ignore-topic letters", [], marks=pytest.mark.full),
+        pytest.param(
+            "retry", "--scenario kill-after-commit", [("lost", "early-commit", "invoices")], marks=pytest.mark.full
+        ),
         ("batches", "--scenario kill-before-commit", []),
     ],
 )

@@ -118,10 +118,12 @@ def test_the_fixed_example_passes_every_scenario():
             "lost",
             marks=pytest.mark.full,
         ),
-        ("kill-before-commit", [*TABLE, "--exactly-once"], "table no-dedup", "duplicated"),
+        pytest.param(
+            "kill-before-commit", [*TABLE, "--exactly-once"], "table no-dedup", "duplicated", marks=pytest.mark.full
+        ),
         ("kill-after-txn-end", ["--exactly-once"], "transactions offsets-outside", "duplicated"),
         pytest.param("sigterm", [], "no-flush", "lost", marks=pytest.mark.full),
-        ("reject-output", [], "ignore-errors", "lost"),
+        pytest.param("reject-output", [], "ignore-errors", "lost", marks=pytest.mark.full),
         pytest.param("hold-output", [], "notice commit-first", "lost", marks=pytest.mark.full),
         pytest.param("hold-output", [], "long-flush", "lost", marks=pytest.mark.full),
         pytest.param("retry-output", [], "short-flush", "lost", marks=pytest.mark.full),
@@ -138,7 +140,7 @@ def test_a_scenario_finds_its_bug(scenario, options, traits, kind):
 @pytest.mark.parametrize(
     ("scenarios", "options", "traits"),
     [
-        ("kill-before-commit,outage,second-instance", [], "consumer-protocol"),
+        pytest.param("kill-before-commit,outage,second-instance", [], "consumer-protocol", marks=pytest.mark.full),
         ("kill-before-txn-end,kill-after-txn-end,reject-output,outage", ["--exactly-once"], "transactions"),
         ("kill-before-commit,sigterm,odd-input", [*TABLE, "--exactly-once"], "table"),
         pytest.param("hold-output,reject-output", RESET, "outbox", marks=pytest.mark.full),

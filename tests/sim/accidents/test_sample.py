@@ -14,8 +14,8 @@ SEED = 0
 CASES = all_cases()
 WITH_PROCESSES = [
     "dynamic-kill3-wipe1-together",
-    "static-stop3-delete2-damagedfirst",
-    "dynamic-kill2-fliplog2-together",
+    pytest.param("static-stop3-delete2-damagedfirst", marks=pytest.mark.full),
+    pytest.param("dynamic-kill2-fliplog2-together", marks=pytest.mark.full),
     "static-stop1-flipmeta1-together",
     pytest.param("static-kill3-wipe2-damagedfirst", marks=pytest.mark.full),
     pytest.param("dynamic-stop3-wipe2-together", marks=pytest.mark.full),

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.helpers.selections import all_cases, pairwise, parameters
+from tests.helpers.selections import all_cases, each_value, pairwise, parameters
 from tests.testing.pytest_runs import PATIENCE_S, run
 
 CHOICES = {
@@ -33,7 +33,7 @@ def old_client(tmp_path_factory):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("case", parameters(CASES, in_ci=pairwise(CASES)))
+@pytest.mark.parametrize("case", parameters(CASES, in_ci=each_value(pairwise(CASES))))
 def test_a_correct_service_passes_and_a_silent_one_fails(case, request, tmp_path, monkeypatch):
     env = {"PYTHONPATH": str(request.getfixturevalue("old_client"))} if case["client"] == "kafka-python-2.0" else {}
     monkeypatch.setenv("ISOLATION_CASE", json.dumps(case | {"env": env}))

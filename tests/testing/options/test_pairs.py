@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from blumfeld.config.profiles import PROFILES
+from tests.helpers.selections import each_value
 from tests.testing.options.pairs import pairwise
 from tests.testing.pytest_runs import run
 
@@ -28,8 +29,10 @@ OPTIONS = CLUSTER_OPTIONS | {
     "client": ("confluent", "kafka-python"),
 }
 ROWS = pairwise(OPTIONS, seed=2)
+CI_ROWS = each_value(ROWS)
 MORE_VALUES = {"as_version": (None, "3.3", "3.6", "3.9", "4.0"), "sasl": (*OPTIONS["sasl"], "PLAIN", "SCRAM-SHA-256")}
-FULL_ROWS = [pytest.param(row, marks=pytest.mark.full) for row in pairwise(OPTIONS | MORE_VALUES, seed=1)]
+MORE_ROWS = pairwise(OPTIONS | MORE_VALUES, seed=1)
+CASES = [row if row in CI_ROWS else pytest.param(row, marks=pytest.mark.full) for row in (*ROWS, *MORE_ROWS)]
 SEED = {"topics": {"prices": {"records": ["tea: 2"]}}}
 FIXTURES = {
     "ini": """
@@ -75,7 +78,7 @@ def test_the_rows_have_every_pair_of_values():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("row", [*ROWS, *FULL_ROWS], ids=describe)
+@pytest.mark.parametrize("row", CASES, ids=describe)
 def test_a_running_service(row, tmp_path):
     arguments = {name: row[name] for name in CLUSTER_OPTIONS if row[name]}
     if row["sasl"]:

@@ -209,17 +209,20 @@ SCHEMA_SUITE = """
             kafka.cluster.restart()
 """
 
-pytestmark = [pytest.mark.slow, pytest.mark.parametrize("isolation", ["topics", "reset"])]
+pytestmark = pytest.mark.slow
 
 
+@pytest.mark.parametrize("isolation", ["topics", pytest.param("reset", marks=pytest.mark.full)])
 def test_shared_consumers_receive_exactly_the_records_of_each_test(tmp_path, isolation):
     output = run(tmp_path, "-x", "-o", f"kafka_isolation={isolation}", clients=CLIENTS, test_suite=CONSUMER_SUITE)
     assert "4 passed" in output
 
 
+@pytest.mark.parametrize("isolation", ["topics", "reset"])
 def test_shared_idempotent_producers_write_each_record_once(tmp_path, isolation):
     assert "3 passed" in run(tmp_path, "-o", f"kafka_isolation={isolation}", test_suite=PRODUCER_SUITE)
 
 
+@pytest.mark.parametrize("isolation", ["topics", "reset"])
 def test_schema_ids_of_earlier_tests_resolve_with_their_own_references(tmp_path, isolation):
     assert "4 passed" in run(tmp_path, "-o", f"kafka_isolation={isolation}", test_suite=SCHEMA_SUITE)

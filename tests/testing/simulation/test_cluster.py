@@ -48,7 +48,7 @@ def _run(seed: int, **cluster: int) -> _World:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("controllers", [0, 3])
+@pytest.mark.parametrize("controllers", [pytest.param(0, marks=pytest.mark.full), 3])
 def test_same_seed_gives_the_same_run(controllers: int) -> None:
     first, second = (_run(5, brokers=3, controllers=controllers) for _ in range(2))
     assert first.universe.fingerprint == second.universe.fingerprint
