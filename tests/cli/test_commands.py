@@ -202,8 +202,8 @@ def test_unreachable_cluster_error_suggests_a_fix(tmp_path: Path) -> None:
     assert done.returncode == 1
     assert done.stderr == (
         "Error: no broker could be reached: 127.0.0.1:1: connection refused\n"
-        "Tried 127.0.0.1:1. Start a broker there with `blumfeld up`, and add your --data if you have one, or choose "
-        "another address with --bootstrap.\n"
+        "Tried 127.0.0.1:1. Start a broker there with `blumfeld up`, and add any earlier --data and KAFKA_* "
+        "variables, or choose another address with --bootstrap.\n"
     )
     assert "expected host:port" in blumfeld("topics", "-b", "nonsense:port").stderr
 

@@ -18,6 +18,9 @@ from blumfeld.launch.running.selection import clusters_at, clusters_in
 
 _UNKNOWN = "unknown"
 _NO_PORT = "no port yet"
+_NO_CLUSTER = (
+    "No local cluster is running. Start one with `blumfeld up -d`, and add any earlier --data and KAFKA_* variables."
+)
 _STATES = {RUNNING: "is running", DIED: "has died", STOPPED: "has no running node; only its supervisor is left"}
 
 
@@ -49,7 +52,7 @@ def command(bootstrap: str | None, data: str | None, as_json: bool) -> None:
     elif clusters:
         click.echo("\n\n".join("\n".join(_as_lines(cluster)) for cluster in clusters))
     elif bootstrap is None and data is None:
-        click.echo("No local cluster is running. Start one with `blumfeld up -d`, and add your --data if you have one.")
+        click.echo(_NO_CLUSTER)
     else:
         click.echo(f"{describe_missing(data, bootstrap or '')}. `blumfeld status` lists all local clusters.")
 

@@ -82,3 +82,9 @@ def test_only_a_typed_option_filters_the_list(tmp_path, monkeypatch, options, li
     if listed is not None:
         assert sorted(cluster["cluster_id"] for cluster in json.loads(as_json.stdout)) == sorted(listed)
         assert as_text.output.startswith("No cluster is running") == (not listed)
+
+
+def test_advice_after_a_killed_foreground_broker_mentions_the_variables(tmp_path, monkeypatch):
+    machine = Machine(tmp_path, monkeypatch)
+    machine.kill(machine.save(machine.node("id /shop", 1, ports=PORTS)._replace(log=None)).process)
+    assert (run("--json"), "--data and KAFKA_* variables" in run()) == ("[]\n", True)
