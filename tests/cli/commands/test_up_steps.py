@@ -58,7 +58,7 @@ def test_only_a_process_without_an_owner_has_a_record(up, line, is_recorded):
     ("line", "message"),
     [
         ("--node 1", "an existing cluster. For a node of a running in-memory cluster, add -d.\n"),
-        ("--node 1 --data empty", "an existing cluster.\n"),
+        ("--node 1 --data empty", "an existing cluster. There is no cluster in empty.\n"),
         ("--node 1 --data data --seed seed.json", "cannot be combined with --node"),
         ("--node 1 --data data --user ann:a --sasl plain", "cannot secure only one node"),
         ("--sasl plain", "requires at least one --user"),
