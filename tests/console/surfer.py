@@ -6,11 +6,13 @@ import asyncio
 import shlex
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
-from types import TracebackType
+from types import CodeType, TracebackType
 from typing import Any
 
 from bs4 import BeautifulSoup, Tag
 from httpx import ASGITransport, AsyncClient, Response
+from jinja2 import BytecodeCache
+from jinja2.bccache import Bucket
 
 from blumfeld.cli.commands.console import CONNECT_TIMEOUT_MS, REQUEST_TIMEOUT_MS
 from blumfeld.client.cluster import ClusterClient
@@ -23,6 +25,22 @@ from blumfeld.testing import unique_name
 from tests.helpers.waiting import until
 
 ORIGIN = "http://127.0.0.1:9080"
+
+
+class CompiledTemplates(BytecodeCache):
+    """Shares compiled templates between consoles. Compiling a page takes much longer than most tests of it."""
+
+    def __init__(self) -> None:
+        self._code: dict[tuple[str, str], CodeType | None] = {}
+
+    def load_bytecode(self, bucket: Bucket) -> None:
+        bucket.code = self._code.get((bucket.key, bucket.checksum))
+
+    def dump_bytecode(self, bucket: Bucket) -> None:
+        self._code[bucket.key, bucket.checksum] = bucket.code
+
+
+COMPILED_TEMPLATES = CompiledTemplates()
 
 
 class Page:
@@ -95,6 +113,7 @@ class Surfer:
             Authenticator(env, password, 9080),
             **options,
         )
+        self.console.templates._environment.bytecode_cache = COMPILED_TEMPLATES
         self._http = AsyncClient(
             transport=ASGITransport(make_app(self.console), raise_app_exceptions=True),
             base_url=ORIGIN,

@@ -1,7 +1,7 @@
-"""Builds a class data sharing archive, which halves the start-up time of the tests' Java processes.
+"""Shortens the start of the tests' Java processes with a class data sharing archive and with compiled programs.
 
-The archive is stored next to the jars and is written when `java/Common.java` exits. The first process that needs the
-archive creates it. Other processes load their classes normally while no archive is available.
+Both are stored next to the jars by the first process that needs them. The archive is written when `java/Common.java`
+exits. Other processes load their classes normally while no archive is available.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from tempfile import TemporaryDirectory
 from blumfeld.node.ports import free_port
 
 PROGRAM = Path(__file__).parent / "java" / "Common.java"
+COMPILER = "jdk.compiler/com.sun.tools.javac.Main"
 HOST = "127.0.0.1"
 TIMEOUT_S = 200
 DISABLE_JVM_LOG = "-Xlog:disable"
@@ -31,6 +32,24 @@ def class_archive_options(jars: list[str]) -> list[str]:
         with suppress(OSError):  # the directory is read-only, or another process holds the lock
             _create_archive(archive, jars)
     return [f"-XX:SharedArchiveFile={archive}", DISABLE_JVM_LOG] if archive.exists() and archive.stat().st_size else []
+
+
+def compiled_classes(source: Path, jars: list[str], java: list[str]) -> Path | None:
+    """Return the directory of a program's classes, or None if it cannot be compiled or stored.
+
+    `java` is the command that starts a JVM for the compiler. The directory is specific to the source, JVM and jars.
+    """
+    archive, digest = _archive(tuple(jars)), hashlib.sha256(source.read_bytes()).hexdigest()[:16]
+    classes = archive.with_name(f"{archive.stem}-{source.stem}-{digest}")
+    if not classes.exists():
+        # The rename fails if another process was faster.
+        with suppress(OSError), TemporaryDirectory(dir=classes.parent) as directory:
+            made = Path(directory, classes.name)
+            options = ["-proc:none", "-encoding", "UTF-8", "-cp", os.pathsep.join(jars), "-d", str(made)]
+            command = [*java, "--module", COMPILER, *options, str(source)]
+            if subprocess.run(command, capture_output=True, timeout=TIMEOUT_S, check=False).returncode == 0:
+                made.rename(classes)
+    return classes if classes.exists() else None
 
 
 @cache

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import json
-import os
 import subprocess
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from tests.interop.java import java_command, require_java
+from tests.interop.java import program_command, require_java
 
 PROGRAMS = Path(__file__).parent / "java"
 
@@ -20,9 +19,8 @@ class JavaProgram:
 
     def __init__(self, name: str, *options: str, jars: Sequence[str] = ()) -> None:
         """Start the program. `options` are JVM options, and `jars` are added to the class path."""
-        *command, class_path = java_command(require_java(), *options)
         self._process = subprocess.Popen(
-            [*command, os.pathsep.join([class_path, *jars]), str(PROGRAMS / name)],
+            program_command(require_java(), PROGRAMS / name, *options, libraries=jars),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,

@@ -9,7 +9,7 @@ import threading
 from concurrent.futures import Future
 from typing import Any, NamedTuple
 
-from tests.interop.java import java_command, require_java
+from tests.interop.java import program_command, require_java
 from tests.interop.java_program import PROGRAMS
 
 TIMEOUT_S = 90
@@ -29,7 +29,7 @@ class JavaShares:
 
     def __init__(self) -> None:
         self._process = subprocess.Popen(
-            [*java_command(require_java()), str(PROGRAMS / "Shares.java")],
+            program_command(require_java(), PROGRAMS / "Shares.java"),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,

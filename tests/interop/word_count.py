@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from blumfeld.testing import Kafka
-from tests.interop.java import java_command, require_java
+from tests.interop.java import program_command, require_java
 
 PROGRAM = Path(__file__).parent / "java" / "WordCount.java"
 
@@ -27,7 +27,7 @@ class WordCount:
     def running(self) -> Iterator[None]:
         """Run the application for the duration of the block, then kill it with SIGKILL."""
         with self._log.open("ab") as log:
-            command = [*java_command(require_java()), str(PROGRAM), *self._arguments]
+            command = [*program_command(require_java(), PROGRAM), *self._arguments]
             process = subprocess.Popen(command, stdout=log, stderr=log)
         try:
             yield

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from tests.interop.java import java_command, require_java
+from tests.interop.java import program_command, require_java
 from tests.interop.java_tools import JavaTools
 
 PROGRAM = Path(__file__).parent / "java" / "Logs.java"
@@ -20,7 +20,7 @@ class KafkaLogs:
     """A running `java/Logs.java`; that file lists the commands."""
 
     def __init__(self) -> None:
-        command = [*java_command(require_java()), str(PROGRAM)]
+        command = program_command(require_java(), PROGRAM)
         self._process = subprocess.Popen(
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
         )

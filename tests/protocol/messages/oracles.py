@@ -22,7 +22,7 @@ from blumfeld.protocol.compile import default_of
 from blumfeld.protocol.fields import Field
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.protocol.schema import Message, Struct
-from tests.interop.java import java_command
+from tests.interop.java import program_command
 from tests.protocol.messages.catalogue import Versioned
 from tests.protocol.messages.definitions import kafka_python_definitions, normalize_name, versions_of
 
@@ -106,7 +106,7 @@ class Kafka:
     """The Apache Kafka oracle, a Java process that handles one message per line."""
 
     def __init__(self, jars: list[str]) -> None:
-        command = [*java_command(jars), str(JAVA_PROGRAM)]
+        command = program_command(jars, JAVA_PROGRAM)
         self._process = subprocess.Popen(
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, encoding="utf-8", bufsize=1
         )
