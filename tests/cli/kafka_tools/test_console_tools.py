@@ -10,7 +10,8 @@ from functools import partial
 import pytest
 
 from blumfeld.cli.container import install
-from blumfeld.cli.kafka_tools import common, get_offsets, run_tool
+from blumfeld.cli.kafka_tools import run_tool
+from blumfeld.client.admin import gaps
 from tests.cli.console_cases import CASES, observe
 from tests.cli.shell import TIMEOUT_S
 
@@ -165,6 +166,6 @@ def test_round_robin_and_get_offsets_skip_an_offline_partition(kafka_cluster, ru
     line = ["--bootstrap-server", f"127.0.0.1:{survivor.port}", "--topic", topic]
     cluster.kafka.wait_until(lambda: "Leader: none" in run("kafka-topics", [*line, "--describe"])[1])
     assert run("kafka-console-producer", [*line, "--producer-property", ROUND_ROBIN], b"a\nb\nc\nd\n") == (0, "")
-    monkeypatch.setattr(get_offsets, "run_with_client", partial(common.run_with_client, timeout_s=0))
+    monkeypatch.setattr(gaps, "Gaps", partial(gaps.Gaps, retry_s=0))
     assert run("kafka-get-offsets", line) == (0, f"{topic}:0:2\n{topic}:2:2\n")
     assert f"{topic}-1 due to error: listing offsets: LEADER_NOT_AVAILABLE" in run.errors
