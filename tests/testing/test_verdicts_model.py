@@ -18,6 +18,7 @@ import pytest
 from dirty_equals import Contains, IsDatetime, IsInt, IsList, IsOneOf, IsPartialDict, IsUUID
 
 from blumfeld.testing import Message
+from tests.helpers.selections import by_id
 from tests.helpers.simulated_kafka import simulated_kafka
 
 pytestmark = pytest.mark.filterwarnings("ignore::blumfeld.testing.AssertionWarning")  # the mistakes are deliberate
@@ -224,7 +225,7 @@ def test_verdicts_agree_with_the_model(client, form, seed):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("form", ["plain", *SCHEMAS])
+@pytest.mark.parametrize("form", by_id([pytest.param(form, id=form) for form in ("plain", *SCHEMAS)], in_ci=["avro"]))
 def test_verdicts_agree_with_the_model_for_more_seeds(client, form):
     for seed in range(2, 8):
         check_seed(client, seed, form, 40)
