@@ -80,7 +80,9 @@ def test_an_error_gives_a_note_if_the_input_cannot_be_fetched(attribute):
         assert ("could not be compared" in world.notes[0], ERROR in world.notes[0]) == (True, True)
 
 
-@pytest.mark.parametrize("member", ['"msg":"ü 🎉"', '"größe":1.50', r'"msg":"\u00FC\/"'])
+@pytest.mark.parametrize(
+    "member", ['"msg":"ü 🎉"', '"größe":1.50', r'"msg":"\u00FC\/"', '"seconds":0.00002', '"time":1.7E9']
+)
 @pytest.mark.parametrize("is_ascii", [False, True])
 def test_a_record_may_be_printed_in_another_spelling(member, is_ascii):
     value = f'{{"level":"error",{member}}}'
