@@ -13,9 +13,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from blumfeld.client import waiting
+from blumfeld.client.admin.topology import partition_states
 from blumfeld.client.consumer.cursor import Cursor
+from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
 from blumfeld.testing import consumer_reads
-from blumfeld.testing.helpers import arguments, polling
+from blumfeld.testing.helpers import arguments, notices, polling
 from blumfeld.testing.helpers.polling import timed_out
 from blumfeld.testing.scope import MissedCommit
 
@@ -168,6 +170,18 @@ def _count_late_records(connection: Connection, topic: str, ends: dict[int, int]
     )
     records = [record for record in records if record.offset < ends.get(record.partition, 0)]
     return len(records) - len(connection.view.without_late(records))
+
+
+def note_missing_coordinators(connection: Connection) -> None:
+    """Add a note if a list of groups may be incomplete, which no broker reports as an error."""
+    client = connection.client
+    states = partition_states(connection.run(client.retry(lambda: client.metadata([OFFSETS_TOPIC]))))
+    if offline := [key for key, state in states.items() if state.is_offline]:
+        notices.note(
+            f"groups() omitted any group of {offline[0]}, because that partition had no leader. To check one group, "
+            "call committed() or assert_consumed(), which wait for its coordinator.",
+            "missing coordinator",
+        )
 
 
 def within_test(connection: Connection, group: Summary) -> Summary:
