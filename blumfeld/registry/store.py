@@ -321,12 +321,13 @@ class Store:
             if target == REPLICATION_FACTOR:
                 targets[TARGET_MIN_ISR] = topic_configs(target)["min.insync.replicas"]
             try:
-                return await self._cluster.create_topic(self.topic, 1, factor, configs | targets)
+                await self._cluster.create_topic(self.topic, 1, factor, configs | targets)
+                return
             except RequestFailed as error:
                 # Apache Kafka rejects the targets, so the topic is then created without them.
                 if error.code not in (ErrorCode.INVALID_CONFIG, ErrorCode.POLICY_VIOLATION):
                     raise
-        return await self._cluster.create_topic(self.topic, 1, factor, configs)
+        await self._cluster.create_topic(self.topic, 1, factor, configs)
 
     async def _check_topic(self, topic: MetadataResponse.Topic) -> None:
         """Raise RegistryError unless the schemas topic has one partition and `cleanup.policy=compact`."""

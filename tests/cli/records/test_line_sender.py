@@ -101,7 +101,10 @@ async def test_merged_batches_report_the_same_lines_and_write_no_fewer(monkeypat
         with suppress(Stopped):
             await send_all(one_read(), to_message, sender, SimpleNamespace(is_pending=False), None)
         assert sorted(written, key=lambda n: n % partitions) == sorted(set(written), key=lambda n: (n % partitions, n))
-        assert sender.count_sent_after(reported[0]) == sum(n > reported[0] for n in written) or not stops
+        if stops:
+            later = [number for number in written if number > reported[0]]
+            assert sender.count_sent_after(reported[0]) == len(later)
+            assert reported[0] % partitions not in {number % partitions for number in later}
         return reported, set(written)
 
     reported, written = await produce()

@@ -1,8 +1,7 @@
-"""Tests the size limit of a seed file, and the loading of its topics in batches."""
+"""Tests the size limit of a seed file, and the loading of its topics."""
 
 from __future__ import annotations
 
-import asyncio
 from itertools import groupby
 
 import pytest
@@ -12,6 +11,7 @@ from blumfeld.launch.seed import loading, seed_file
 from blumfeld.launch.seed.seed_file import SeedError, apply_seed, read_seed
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
+from blumfeld.protocol.messages.produce import ProduceRequest
 from tests.helpers.sent_requests import count_requests
 from tests.helpers.simulated_kafka import simulated_kafka
 
@@ -30,11 +30,6 @@ BAD_RECORDS = {
 def kafka():
     with simulated_kafka() as kafka:
         yield kafka
-
-
-@pytest.fixture
-def batches_at_once(monkeypatch):
-    monkeypatch.setattr(loading, "SINGLE_TOPICS", 0)
 
 
 def load(kafka, topics, *, refresh_timestamps=False, **options):
@@ -77,18 +72,25 @@ def test_the_progress_names_what_each_request_is_for(kafka):
     ]
 
 
-@pytest.mark.usefixtures("batches_at_once")
-def test_a_batch_shares_every_request_except_produce(kafka, monkeypatch):
+def test_topics_without_records_share_their_requests(kafka, monkeypatch):
     monkeypatch.setattr(loading, "BATCH_TOPICS", 10)
+    topics = {f"t{number}": {"partitions": 2} for number in range(30)}
+    counts = count_requests(kafka._cluster)
+    assert load(kafka, topics) == list(topics)
+    assert counts == {"CreateTopics": 3 * 2, "Metadata": 1 + 3}
+    assert all(kafka.offsets(name) == {0: 0, 1: 0} for name in topics)
+
+
+def test_a_topic_with_records_needs_one_request_of_each_kind_and_one_for_each_partition(kafka):
     records = [{"value": str(number), "partition": number % 2, "timestamp": 5} for number in range(4)]
     topics = {
         f"t{number}": {"partitions": 2, "config": {"retention.ms": -1 if number % 2 else 60_000}, "records": records}
-        for number in range(30)
+        for number in range(4)
     }
     counts = count_requests(kafka._cluster)
     assert load(kafka, topics, refresh_timestamps=True) == list(topics)
     del counts["InitProducerId"]
-    assert counts == {"CreateTopics": 3 * 2, "Metadata": 1 + 3, "DescribeConfigs": 3, "Produce": 30 * 2}
+    assert counts == {"CreateTopics": 4, "Metadata": 1 + 4, "DescribeConfigs": 4, "Produce": 4 * 2}
     for number, name in enumerate(topics):
         stored = sorted(kafka.consume(name), key=lambda record: (record.partition, record.offset))
         assert [record.value for record in stored] == [b"0", b"2", b"1", b"3"]
@@ -100,50 +102,55 @@ def test_a_batch_shares_every_request_except_produce(kafka, monkeypatch):
     [
         ({f"t{number}": {} for number in range(101)}, [100, 1]),
         ({"a": {"partitions": 999}, "b": {}, "c": {}, "d": {"partitions": 1001}, "e": {}}, [2, 1, 1, 1]),
-        ({"a": {"records": ["v"] * 9999}, "b": {"records": ["v"]}, "c": {"records": ["v"]}, "d": {}}, [2, 2]),
+        ({"a": {}, "b": {}, "c": GOOD, "d": GOOD, "e": {}, "f": {}}, [2, 1, 1, 2]),
     ],
     ids=["topics", "partitions", "records"],
 )
-@pytest.mark.usefixtures("batches_at_once")
 def test_a_batch_has_limits(topics, sizes):
     assert [len(batch) for batch in loading._batches(read_seed({"topics": topics}).topics)] == sizes
 
 
+def test_a_kill_at_any_request_would_leave_at_most_one_topic_without_its_records(kafka):
+    topics = {f"t{number}": GOOD if number % 4 > 1 else {} for number in range(40)}
+    any_broker, broker = kafka._cluster.any_broker, kafka._cluster.broker
+    lacking, counts = set(), []
+
+    def create(request):
+        if isinstance(request, CreateTopicsRequest) and not request.validate_only:
+            lacking.update(topic.name for topic in request.topics if topics[topic.name])
+            counts.append(len(lacking))
+        return any_broker(request)
+
+    async def produce(node, request, **options):
+        response = await broker(node, request, **options)
+        if isinstance(request, ProduceRequest):
+            lacking.remove(request.topic_data[0].name)
+        return response
+
+    kafka._cluster.any_broker, kafka._cluster.broker = create, produce
+    load(kafka, topics)
+    assert (max(counts), lacking) == (1, set())
+
+
 @pytest.mark.parametrize("undo_failure", [False, True])
+@pytest.mark.parametrize("others", [GOOD, {}], ids=["records", "no records"])
 @pytest.mark.parametrize("fault", [*BAD_SETTINGS, *BAD_RECORDS])
-@pytest.mark.usefixtures("batches_at_once")
-def test_the_first_bad_topic_is_reported_and_no_other_is_left_without_its_records(kafka, fault, undo_failure):
+def test_no_topic_is_created_after_the_first_bad_one(kafka, fault, others, undo_failure):
     bad, message = (BAD_SETTINGS | BAD_RECORDS)[fault]
-    topics = {"a": GOOD, "b": GOOD, "c": bad, "d": GOOD, "e": {"partitions": 0}, "f": GOOD}
+    earlier = {f"t{number}": others for number in range(12)}
     with pytest.raises((RequestFailed, ValueError), match=message):
-        load(kafka, topics, undo_failure=undo_failure)
-    kept = {"c": 0, "d": 2} if fault in BAD_RECORDS and not undo_failure else {}
-    assert record_counts(kafka) == {"a": 2, "b": 2, **kept}
+        load(kafka, earlier | {"c": bad, "d": others, "e": {"partitions": 0}}, undo_failure=undo_failure)
+    kept = {"c": 0} if fault in BAD_RECORDS and not undo_failure else {}
+    assert record_counts(kafka) == dict.fromkeys(earlier, 2 if others else 0) | kept
 
 
-@pytest.mark.parametrize("fault", BAD_RECORDS)
-def test_a_small_seed_creates_no_topic_after_a_rejected_record(kafka, fault):
-    bad, message = BAD_RECORDS[fault]
-    with pytest.raises((RequestFailed, ValueError), match=message):
-        load(kafka, {"a": GOOD, "b": {}, "c": bad, "d": GOOD, "e": {}})
-    assert record_counts(kafka) == {"a": 2, "b": 0, "c": 0}
-
-
-def test_each_of_the_first_topics_with_records_ends_its_batch():
-    topics = {"a": {}, "b": {}} | {f"t{number}": GOOD for number in range(15)}
-    assert [len(batch) for batch in loading._batches(read_seed({"topics": topics}).topics)] == [3, *[1] * 9, 5]
-
-
-@pytest.mark.usefixtures("batches_at_once")
 def test_names_that_collide_are_rejected_within_one_seed(kafka):
     with pytest.raises(RequestFailed, match="creating topic a_b: INVALID_TOPIC"):
-        load(kafka, {"a.b": GOOD, "a_b": GOOD})
-    assert record_counts(kafka) == {"a.b": 2}
+        load(kafka, {"a.b": {}, "a_b": {}})
+    assert kafka.topics() == ["a.b"]
 
 
-@pytest.mark.parametrize("undo_failure", [False, True])
-@pytest.mark.usefixtures("batches_at_once")
-def test_a_topic_that_another_client_creates_meanwhile_is_left_alone(kafka, undo_failure):
+def test_a_topic_that_another_client_creates_meanwhile_is_left_alone(kafka):
     any_broker = kafka._cluster.any_broker
 
     async def create_first(request):
@@ -153,33 +160,13 @@ def test_a_topic_that_another_client_creates_meanwhile_is_left_alone(kafka, undo
 
     kafka._cluster.any_broker = create_first
     with pytest.raises(RequestFailed) as raised:
-        load(kafka, dict.fromkeys("abc", GOOD), undo_failure=undo_failure)
+        load(kafka, {"a": {}, "b": {}, "c": GOOD}, undo_failure=True)
     assert raised.value.code is ErrorCode.TOPIC_ALREADY_EXISTS
-    assert record_counts(kafka) == {"a": 2, "b": 0} | ({} if undo_failure else {"c": 2})
+    assert record_counts(kafka) == {"a": 0, "b": 0}
 
 
-@pytest.mark.usefixtures("batches_at_once")
-def test_an_existing_topic_in_a_batch_is_refilled(kafka):
+def test_an_existing_topic_is_refilled_and_not_created_again(kafka):
     kafka.topic("b")
-    assert load(kafka, dict.fromkeys("abc", GOOD), refill=["b"]) == ["a", "c"]
-    assert record_counts(kafka) == {"a": 2, "b": 2, "c": 2}
-
-
-@pytest.mark.usefixtures("batches_at_once")
-def test_a_cancellation_finishes_the_batch_and_starts_no_other(kafka, monkeypatch):
-    monkeypatch.setattr(loading, "BATCH_TOPICS", 2)
-    any_broker = kafka._cluster.any_broker
-
-    async def cancelled_load():
-        def cancel_at_creation(request):
-            if isinstance(request, CreateTopicsRequest) and not request.validate_only:
-                task.cancel()
-            return any_broker(request)
-
-        kafka._cluster.any_broker = cancel_at_creation
-        task = asyncio.create_task(apply_seed(kafka._cluster, read_seed({"topics": dict.fromkeys("abcd", GOOD)})))
-        await asyncio.wait([task])
-        return task.cancelled()
-
-    assert kafka.universe.run(cancelled_load())
-    assert record_counts(kafka) == {"a": 2, "b": 2}
+    kafka.topic("d")
+    assert load(kafka, {"a": GOOD, "b": GOOD, "c": {}, "d": {}, "e": {}}, refill=["b", "d"]) == ["a", "c", "e"]
+    assert record_counts(kafka) == {"a": 2, "b": 2, "c": 0, "d": 0, "e": 0}
