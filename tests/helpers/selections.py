@@ -36,12 +36,3 @@ def parameters(cases, *, in_ci):
         pytest.param(case, id="-".join(map(str, case.values())), marks=() if case in in_ci else pytest.mark.full)
         for case in cases
     ]
-
-
-def by_id(cases, *, in_ci):
-    """Return these pytest parameters, of which those whose ID is not in `in_ci` are marked `full`."""
-    assert set(in_ci) <= {case.id for case in cases}, f"unknown ID in {in_ci}"
-    return [
-        case if case.id in in_ci else pytest.param(*case.values, id=case.id, marks=[*case.marks, pytest.mark.full])
-        for case in cases
-    ]

@@ -10,17 +10,15 @@ import pytest
 
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
-from tests.helpers.selections import by_id
 from tests.helpers.waiting import wait_until
 from tests.interop.assignments import PARTITIONS, owned_once
 from tests.interop.clients.all import GROUP_CLIENTS
 from tests.interop.clients.interface import TIMEOUT_S, Client, ProducerRecord
 
 ROOT = Path(__file__).parents[2]
-CLIENTS = [pytest.param(kind, id=kind.name) for kind in GROUP_CLIENTS]
 
 
-@pytest.fixture(params=CLIENTS)
+@pytest.fixture(params=GROUP_CLIENTS, ids=lambda kind: kind.name)
 def client(request: pytest.FixtureRequest, durable_broker: Cluster) -> Client:
     kind: type[Client] = request.param
     return kind(durable_broker.bootstrap_servers)
@@ -75,9 +73,6 @@ def test_joining_and_leaving_rebalance_partitions(client: Client, topic: str, gr
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "client", by_id(CLIENTS, in_ci=["confluent-kafka", "confluent-kafka-consumer-protocol"]), indirect=True
-)
 def test_partitions_of_a_killed_member_are_reassigned(
     client: Client, durable_broker: Cluster, topic: str, group: str
 ) -> None:

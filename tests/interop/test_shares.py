@@ -15,7 +15,6 @@ from typing import TypeAlias
 import pytest
 
 from blumfeld.testing import Cluster, Kafka, unique_name
-from tests.helpers.selections import by_id
 from tests.helpers.waiting import wait_until
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.clients.shares import SHARES, Confluent, Java, Member, set_group_config, take
@@ -27,8 +26,6 @@ SESSION_S = 40
 """A timeout below the member session timeout, after which records would be released anyway."""
 EXPLICIT = {"share_acknowledgement_mode": "explicit"}
 CLIENTS = [pytest.param(kind, marks=[pytest.mark.java] if kind is Java else [], id=kind.name) for kind in SHARES]
-confluent_in_ci = pytest.mark.parametrize("client", by_id(CLIENTS, in_ci=[Confluent.name]), indirect=True)
-java_in_ci = pytest.mark.parametrize("client", by_id(CLIENTS, in_ci=[Java.name]), indirect=True)
 
 
 @pytest.fixture(scope="module")
@@ -63,7 +60,6 @@ def values(taken: list[DeliveredRecord]) -> list[str]:
 
 
 @pytest.mark.slow
-@confluent_in_ci
 def test_members_share_a_partition(kafka: Kafka, client: Client, group: str) -> None:
     topic = kafka.topic(unique_name("topic"), partitions=1)
     members = [client.member(kafka.bootstrap_servers, group, topic, max_poll_records=5) for _ in range(3)]
@@ -83,7 +79,6 @@ def test_members_share_a_partition(kafka: Kafka, client: Client, group: str) -> 
         member.close()
 
 
-@java_in_ci
 def test_only_released_records_are_redelivered_up_to_the_delivery_limit(
     kafka: Kafka, client: Client, group: str
 ) -> None:
@@ -135,7 +130,6 @@ def test_records_are_redelivered_after_acquisition_lock_expires(client: Client) 
         other.close()
 
 
-@confluent_in_ci
 def test_records_are_released_immediately_when_a_member_leaves(kafka: Kafka, client: Client, group: str) -> None:
     set_group_config(kafka.bootstrap_servers, group, share_record_lock_duration_ms=60_000)
     topic = kafka.topic(unique_name("topic"), partitions=1)
@@ -150,7 +144,6 @@ def test_records_are_released_immediately_when_a_member_leaves(kafka: Kafka, cli
 
 
 @pytest.mark.slow
-@confluent_in_ci
 def test_read_committed_share_group_skips_aborted_and_open_transactions(
     kafka: Kafka, client: Client, group: str
 ) -> None:
@@ -173,7 +166,6 @@ def test_read_committed_share_group_skips_aborted_and_open_transactions(
     member.close()
 
 
-@java_in_ci
 def test_share_group_follows_share_auto_offset_reset(kafka: Kafka, client: Client) -> None:
     topic, servers = kafka.topic(unique_name("topic"), partitions=1), kafka.bootstrap_servers
     kafka.produce(topic, b"old", timestamp=int(time.time() - 3600) * 1000)

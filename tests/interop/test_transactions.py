@@ -15,7 +15,6 @@ import pytest
 
 from blumfeld.testing import Cluster, Kafka, unique_name
 from tests.cluster_e2e.helpers import wait_for_markers
-from tests.helpers.selections import by_id
 from tests.interop.clients.interface import TIMEOUT_S
 from tests.interop.clients.transactions import (
     READERS,
@@ -48,7 +47,6 @@ Start = Callable[..., Transactions]
 CLIENTS = [pytest.param(kind, marks=[pytest.mark.java] if kind is Java else [], id=kind.name) for kind in TRANSACTIONS]
 HANGS_ON_FAILOVER = KafkaPythonTransactions
 """kafka-python 3.0 drops a request if the coordinator refuses the connection, then waits forever for the response."""
-FAILOVER_CLIENTS = [one for one in CLIENTS if one.id != HANGS_ON_FAILOVER.name]
 
 
 @pytest.fixture(params=CLIENTS)
@@ -123,7 +121,6 @@ def test_second_instance_fences_the_first(kafka: Kafka, start: Start) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("start", by_id(CLIENTS, in_ci=["confluent-kafka", "kafka-python", "aiokafka"]), indirect=True)
 def test_read_committed_stops_at_open_and_skips_aborted_transactions(kafka: Kafka, start: Start) -> None:
     servers, name = kafka.bootstrap_servers, unique_name("app")
     topic = kafka.topic(name)
@@ -151,7 +148,6 @@ def test_read_committed_stops_at_open_and_skips_aborted_transactions(kafka: Kafk
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("start", by_id(CLIENTS, in_ci=["confluent-kafka", "java"]), indirect=True)
 def test_timed_out_transaction_is_aborted(kafka: Kafka, start: Start) -> None:
     servers, name = kafka.bootstrap_servers, unique_name("app")
     topic = kafka.topic(name)
@@ -184,7 +180,7 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("start", by_id(FAILOVER_CLIENTS, in_ci=["confluent-kafka", "java"]), indirect=True)
+@pytest.mark.parametrize("start", [one for one in CLIENTS if one.id != HANGS_ON_FAILOVER.name], indirect=True)
 def test_transform_is_exactly_once_when_brokers_fail_mid_transaction(three: Cluster, start: Start) -> None:
     kafka, name = three.kafka, unique_name("app")
     group, source, target = "group-" + name, kafka.topic("source-" + name), kafka.topic("target-" + name)

@@ -7,13 +7,19 @@ from pathlib import Path
 import pytest
 
 from tests.promise.archives import run_reader, unpack
-from tests.promise.data_0_1_0_2 import FIRST_PORTS, UNSET_CODECS, UNSET_RECORDS
+from tests.promise.data_0_1_0_2 import UNSET_CODECS, UNSET_RECORDS
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("release", "kind"),
-    [*(("0.1.0-2", kind) for kind in FIRST_PORTS), ("0.3.0", "secured"), ("0.4.0", "secured")],
+    [
+        pytest.param("0.1.0-2", "one", marks=pytest.mark.full),
+        ("0.1.0-2", "three"),
+        ("0.1.0-2", "killed"),
+        ("0.3.0", "secured"),
+        ("0.4.0", "secured"),
+    ],
 )
 def test_data_opens_without_loss_and_clients_resume(release: str, kind: str, tmp_path: Path) -> None:
     stored = unpack(release, tmp_path)[kind]

@@ -7,11 +7,19 @@ from pathlib import Path
 import pytest
 
 from tests.promise.archives import run_reader, unpack
-from tests.promise.data_0_2_0 import FIRST_PORTS, STRAY_VALUES
+from tests.promise.data_0_2_0 import STRAY_VALUES
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("release", "kind"), [*(("0.2.0", kind) for kind in FIRST_PORTS), ("0.3.0", "schemas")])
+@pytest.mark.parametrize(
+    ("release", "kind"),
+    [
+        pytest.param("0.2.0", "one", marks=pytest.mark.full),
+        ("0.2.0", "three"),
+        ("0.2.0", "killed"),
+        ("0.3.0", "schemas"),
+    ],
+)
 def test_data_opens_without_loss(release: str, kind: str, tmp_path: Path) -> None:
     stored = unpack(release, tmp_path)[kind]
     results = run_reader("data_0_2_0", "read", tmp_path / kind)

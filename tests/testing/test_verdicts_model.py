@@ -18,7 +18,6 @@ import pytest
 from dirty_equals import Contains, IsDatetime, IsInt, IsList, IsOneOf, IsPartialDict, IsUUID
 
 from blumfeld.testing import Message
-from tests.helpers.selections import by_id
 from tests.helpers.simulated_kafka import simulated_kafka
 
 pytestmark = pytest.mark.filterwarnings("ignore::blumfeld.testing.AssertionWarning")  # the mistakes are deliberate
@@ -225,7 +224,9 @@ def test_verdicts_agree_with_the_model(client, form, seed):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("form", by_id([pytest.param(form, id=form) for form in ("plain", *SCHEMAS)], in_ci=["avro"]))
+@pytest.mark.parametrize(
+    "form", [form if form == "avro" else pytest.param(form, marks=pytest.mark.full) for form in ("plain", *SCHEMAS)]
+)
 def test_verdicts_agree_with_the_model_for_more_seeds(client, form):
     for seed in range(2, 8):
         check_seed(client, seed, form, 40)
