@@ -35,7 +35,7 @@ def command(options, form):
         pytest.param(
             "unchecked", "--scenario reject-output", [("lost", "ignored-error", "letters")], marks=pytest.mark.full
         ),
-        pytest.param("unchecked", "--scenario reject-output --ignore-topic letters", [], marks=pytest.mark.full),
+        ("unchecked", "--scenario reject-output --ignore-topic letters", []),
         pytest.param(
             "retry", "--scenario kill-after-commit", [("lost", "early-commit", "invoices")], marks=pytest.mark.full
         ),
