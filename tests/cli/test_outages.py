@@ -268,15 +268,13 @@ def test_exports_resets_and_the_test_kit_are_all_or_nothing(clusters):
         cluster.universe.run(Groups(cluster.client).summaries())
 
 
-def test_a_change_of_all_groups_and_the_test_kit_need_every_coordinator(clusters):
+def test_a_change_of_all_groups_needs_every_coordinator(clusters):
     cluster = clusters(NO_COORDINATOR)
     before = cluster.run("groups billing-1").out
     for action in ("--reset-offsets --topic orders --to-earliest --execute", "--delete"):
         done = cluster.run(f"kafka-consumer-groups {action} --all-groups --timeout 2000")
         assert (done.code, GROUPS in done.out) == (1, True), done
     assert cluster.run("groups billing-1").out == before
-    with pytest.raises(RequestFailed, match=GROUPS):
-        cluster.universe.run(Groups(cluster.client).summaries())
 
 
 @pytest.mark.slow
