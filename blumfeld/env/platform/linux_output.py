@@ -1,4 +1,4 @@
-"""Write whole records to an inherited pipe, socket or terminal on Linux, without blocking.
+"""Write whole records to an inherited pipe or socket on Linux without blocking, and detect a stalled terminal.
 
 Other processes share the O_NONBLOCK flag of an inherited descriptor. A pipe or terminal is therefore opened a second
 time through /proc, which gives it a flag of its own, and a socket is written with MSG_DONTWAIT.
@@ -22,6 +22,7 @@ import stat
 import struct
 import termios
 import weakref
+from abc import ABC, abstractmethod
 from contextlib import suppress
 from typing import IO, Final
 
@@ -34,8 +35,8 @@ _TERMINAL_ALIAS_MAJOR: Final = 5
 """The major number of /dev/tty, /dev/console and /dev/ptmx, which can lead to another terminal each time."""
 
 
-class Output:
-    """An output that never blocks. This base class suits a terminal, which does not report its room."""
+class Output(ABC):
+    """An output that never blocks."""
 
     def __init__(self, file: IO[bytes] | socket.socket) -> None:
         self._descriptor = file.fileno()
@@ -53,12 +54,12 @@ class Output:
         with suppress(OSError):
             fcntl.lockf(self._descriptor, fcntl.LOCK_UN)
 
+    @abstractmethod
     def room(self, record_size: int) -> int:
         """Return how many bytes to write at once, or 0 if the next record should wait.
 
         Any other result means that the next record should be written, even if it is longer.
         """
-        return sys.maxsize
 
     def write(self, data: memoryview) -> int:
         """Write bytes, and return how many were taken. Raises BlockingIOError if there was no room."""
@@ -143,20 +144,51 @@ class Socket(Output):
         return int(size - max(sent, queued))  # a Unix socket counts the one, and TCP the other
 
 
+class Terminal:
+    """A second descriptor of a terminal, which is only used to test whether a write would have to wait for the reader.
+
+    Records need blocking writes. The kernel holds the terminal's write lock until such a call is complete, so no other
+    program's output can appear inside a record.
+    """
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._descriptor = file.fileno()
+        weakref.finalize(self, file.close)
+        self._poller = select.poll()
+        self._poller.register(file, select.POLLOUT)
+
+    def is_stalled(self) -> bool:
+        """Return whether the terminal is full or paused, as by Ctrl-S, and no other program is writing to it.
+
+        A program that writes without a pause nearly always holds the lock, so only a blocking write would get a turn.
+        """
+        if self._poller.poll(0):
+            return False
+        try:
+            os.write(self._descriptor, b"")
+        except BlockingIOError:  # another program holds the write lock
+            return False
+        return True
+
+
 def open_output(descriptor: int) -> Output | None:
-    """Open a pipe, socket or terminal again. Return None if that fails, as it does for another user's after `su`."""
+    """Open a pipe or socket again. Return None if that fails, as it does for another user's after `su`."""
     with suppress(OSError, struct.error):
-        status = os.fstat(descriptor)
-        if stat.S_ISSOCK(status.st_mode):
-            output = Socket(connection := socket.socket(fileno=os.dup(descriptor)))
-            return output if connection.type == socket.SOCK_STREAM else None
-        if stat.S_ISFIFO(status.st_mode):
+        if stat.S_ISFIFO(os.fstat(descriptor).st_mode):
             return Pipe(_reopen(descriptor))
-        if os.major(status.st_rdev) != _TERMINAL_ALIAS_MAJOR:
-            return Output(_reopen(descriptor))
+        output = Socket(connection := socket.socket(fileno=os.dup(descriptor)))
+        return output if connection.type == socket.SOCK_STREAM else None
+    return None
+
+
+def open_terminal(descriptor: int) -> Terminal | None:
+    """Open a terminal again. Return None if that fails, or could lead to another terminal."""
+    with suppress(OSError):
+        if os.major(os.fstat(descriptor).st_rdev) != _TERMINAL_ALIAS_MAJOR:
+            return Terminal(_reopen(descriptor))
         if os.ttyname(descriptor) == "/dev/tty":
             os.tcgetpgrp(descriptor)  # raises OSError if /dev/tty is another terminal for this process
-            return Output(_reopen(descriptor))
+            return Terminal(_reopen(descriptor))
     return None
 
 

@@ -15,13 +15,14 @@ import pytest
 
 from blumfeld.cli.records import output_sinks
 from blumfeld.cli.records.output_sinks import Progress, sink_for
-from blumfeld.cli.records.record_writer import RecordWriter
+from blumfeld.cli.records.record_writer import GaveWay, RecordWriter
 
 if sys.platform != "linux" or not hasattr(os, "splice"):
     pytest.skip("needs Linux, with its own calls", allow_module_level=True)
 
 import fcntl
 import struct
+import termios
 import tty
 
 from blumfeld.env.platform import linux_output
@@ -63,7 +64,7 @@ def fill(sink, records):
 
 
 @pytest.mark.parametrize("kind", ["pipe", "socket", "terminal"])
-async def test_one_write_takes_all_records_and_leaves_the_inherited_descriptor_blocking(connect, kind):
+async def test_one_call_writes_all_records_and_leaves_the_inherited_descriptor_blocking(connect, kind):
     _, output = connect(kind)
     progress = Progress([b"x" * 99 + b"\n"] * (20 if kind == "terminal" else 560))
     await sink_for(output).write(progress)
@@ -160,7 +161,7 @@ def clock(monkeypatch):
     return clock
 
 
-@pytest.mark.parametrize("kind", ["pipe", "socket", "terminal"])
+@pytest.mark.parametrize("kind", ["pipe", "socket"])
 def test_a_paused_command_loses_its_turn_until_it_continues(connect, clock, kind):
     _, output = connect(kind)
     sink = sink_for(output)
@@ -220,6 +221,55 @@ async def test_a_slow_terminal_gets_every_byte(connect):
     assert received == b"".join(records)
 
 
+async def read_exactly(descriptor, size):
+    os.set_blocking(descriptor, True)
+    received = b""
+    while len(received) < size:
+        received += await asyncio.to_thread(os.read, descriptor, size - len(received))
+    return received
+
+
+async def test_another_program_cannot_write_inside_a_line_on_a_terminal_that_is_behind(connect):
+    reading, output = connect("terminal")
+    record, other_line = b"x" * 200_000 + b"\n", b"other\n"
+    writing = asyncio.create_task(RecordWriter(sink_for(output)).write([record]))
+    received = await read_exactly(reading, 1)
+    other_program = asyncio.create_task(asyncio.to_thread(output.write, other_line))
+    received += await read_exactly(reading, len(record + other_line) - 1)
+    await asyncio.gather(writing, other_program)
+    assert received.index(other_line) == len(record)
+
+
+@pytest.mark.parametrize("event", ["rebalance", "signal"])
+async def test_no_record_is_started_on_a_paused_terminal(connect, event):
+    reading, output = connect("terminal")
+    writer = RecordWriter(sink_for(output))
+    termios.tcflow(output, termios.TCOOFF)  # as Ctrl-S does
+    writing = asyncio.create_task(writer.write([b"tea\n"]))
+    await asyncio.sleep(0)
+    if event == "rebalance":
+        writer.give_way(True)
+    else:
+        writing.cancel()
+    with pytest.raises(GaveWay if event == "rebalance" else asyncio.CancelledError):
+        await asyncio.wait_for(writing, 30)
+    assert (writer.written, writer.is_cut) == (0, False)
+    writer.give_way(False)
+    asyncio.get_running_loop().call_soon(termios.tcflow, output, termios.TCOON)
+    await writer.write([b"jam\n"])
+    assert await read_exactly(reading, 4) == b"jam\n"
+
+
+async def test_a_terminal_that_another_program_is_writing_to_does_not_count_as_stalled(connect):
+    reading, output = connect("terminal")
+    other_program = asyncio.create_task(asyncio.to_thread(output.write, bytes(200_000)))
+    await read_exactly(reading, 1)
+    is_stalled = linux_output.open_terminal(output.fileno()).is_stalled()
+    await read_exactly(reading, 199_999)
+    await other_program
+    assert not is_stalled
+
+
 @pytest.mark.parametrize(("kind", "expected"), [("pipe", "PipeSink"), ("terminal", "ThreadSink")])
 def test_an_output_that_cannot_be_opened_again_is_written_as_inherited(connect, monkeypatch, kind, expected):
     def refuse(_):
@@ -233,4 +283,4 @@ def test_the_master_of_a_terminal_and_a_datagram_socket_are_not_opened_again(con
     master, _ = connect("terminal")  # opening it would create another terminal
     own, peer = socket.socketpair(type=socket.SOCK_DGRAM)
     with own, peer:
-        assert [linux_output.open_output(descriptor) for descriptor in (master, own.fileno())] == [None, None]
+        assert (linux_output.open_terminal(master), linux_output.open_output(own.fileno())) == (None, None)
