@@ -52,7 +52,7 @@ def test_a_stack_trace_begins_with_its_heading(before, heading):
 
 
 def test_a_growing_entry_keeps_both_ends_in_bounded_memory():
-    entry, lines = ErrorEntry(ERROR, False, True, ""), [ERROR]
+    entry, lines = ErrorEntry(ERROR, False, True, 0, ""), [ERROR]
     for number in range(40):
         lines.append(f"{number:>{MAX_ENTRY_CHARS // 7}}")
         entry.add(lines[-1])
