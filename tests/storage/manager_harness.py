@@ -11,6 +11,7 @@ from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk
 from blumfeld.env.entropy import SeededEntropy
+from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.cleaner.compaction import CompactionAborted
 from blumfeld.storage.log.unified_log import Log
@@ -68,6 +69,8 @@ class LogManagerHarness:
         self.clock = clock
         self.roots = roots
         self.properties: dict[str, str] = {"log.dirs": ",".join(roots), "log.segment.bytes": str(1 << 20)}
+        if isinstance(disk, FaultyDisk):  # It is not thread-safe, and its seed must replay.
+            self.properties["num.recovery.threads.per.data.dir"] = "1"
         self.entropy = SeededEntropy(5)
         self.executor: Executor = InlineExecutor()
         self._manager: LogManager | None = None
