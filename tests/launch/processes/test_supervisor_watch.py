@@ -264,6 +264,7 @@ def test_a_supervisor_outlives_its_children_only_to_serve_their_replacements(
         replacement = machine.save(machine.node("id /shop", 1, ports=PORTS))
     is_needed = is_recorded and (is_detached or has_services) and is_replaced
     assert cluster.watch() == is_needed
+    assert cluster.recorder.record.is_spare == (is_needed and not has_services)
     if is_needed:
         machine.kill(replacement.process)
         assert not cluster.watch()
