@@ -114,3 +114,18 @@ def test_an_idle_idempotent_producer_looks_up_a_wide_topic_once(kafka):
         return counts["Metadata"]
 
     assert kafka.universe.run(post_twice()) == 1
+
+
+@pytest.mark.parametrize(("age_s", "lookups"), [(0, 0), (2 * leaders.MAX_AGE_S, 1)])
+def test_metadata_from_the_caller_saves_the_lookup_while_it_is_recent(kafka, age_s, lookups):
+    async def post():
+        producer = IdempotentProducer(kafka._cluster)
+        await (await producer.post("other", Message(b"v")))  # gets the producer ID
+        producer.use_metadata(await kafka._cluster.topic("wide"))
+        await asyncio.sleep(age_s)
+        counts = count_requests(kafka._cluster)
+        assert (await (await producer.post("wide", Message(b"v")))).error is None
+        return counts["Metadata"]
+
+    kafka.topic("other")
+    assert kafka.universe.run(post()) == lookups
