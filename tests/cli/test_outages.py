@@ -4,23 +4,35 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import sys
 from contextlib import ExitStack
 from functools import cache
 from importlib import import_module
 from typing import NamedTuple
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from blumfeld.cli.common import gap_output
 from blumfeld.cli.common.gap_output import print_gaps
-from blumfeld.cli.kafka_tools import TOOLS
+from blumfeld.cli.common.session import explain_client_error
+from blumfeld.cli.kafka_tools import TOOLS, console_consumer
 from blumfeld.cli.main import COMMANDS
 from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.admin.transactions import Transactions
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.errors import HandshakeFailed, LoginFailed, RequestFailed, WrongCluster
+from blumfeld.client.errors import (
+    HandshakeFailed,
+    LoginFailed,
+    NoController,
+    NodeConnectionError,
+    OutOfReach,
+    RequestFailed,
+    WrongCluster,
+)
 from blumfeld.client.groups import Groups
-from blumfeld.protocol.errors import ProtocolError
+from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from tests.helpers.outages import (
     DELETED_TOPIC,
     HEALTHY,
@@ -181,6 +193,25 @@ def test_a_missing_name_is_not_a_gap(clusters, kind):
 
 
 @pytest.mark.parametrize(
+    ("state", "kind", "name", "is_missing"),
+    [
+        (DELETED_TOPIC, "topics", "orders", False),
+        (DELETED_TOPIC, "topics", "nobody", True),
+        (DELETED_TOPIC, "brokers", "1", False),
+        (DELETED_TOPIC, "brokers", "9", True),
+        (DELETED_TOPIC, "groups", "reader", False),
+        (DELETED_TOPIC, "groups", "nobody", True),
+        (NO_COORDINATOR, "topics", "nobody", True),
+        (NO_COORDINATOR, "groups", "billing-3", False),
+    ],
+)
+def test_kafka_configs_calls_a_name_missing_only_if_no_gap_can_hide_it(clusters, state, kind, name, is_missing):
+    done = clusters(state).run(f"kafka-configs --describe --entity-type {kind} --entity-name {name}")
+    missing = f"The {kind[:-1]} '{name}' doesn't exist and doesn't have dynamic config.\n"
+    assert (done.code, done.out) == (0, missing if is_missing else f"Dynamic configs for {kind[:-1]} {name} are:\n")
+
+
+@pytest.mark.parametrize(
     ("state", "expected"),
     [
         (NO_LEADER, {}),
@@ -193,6 +224,40 @@ def test_a_total_lag_is_right_or_unknown(clusters, state, expected):
     lags = {"archiver": 18, "billing-1": 8, "billing-2": 8, "billing-3": 8, "reader": "unknown", "worker": "unknown"}
     rows = json.loads(clusters(state).run("groups --json").out)
     assert {row["group"]: row["lag"] for row in rows} == {name: lag for name, lag in (lags | expected).items() if lag}
+
+
+@pytest.mark.parametrize(
+    ("state", "line", "pattern", "expected"),
+    [
+        (DELETED_TOPIC, "kafka-broker-api-versions", r"\(id: (\d)", "1 2 3"),
+        (NO_LEADER, "kafka-broker-api-versions", r"\(id: (\d)", "1 2"),
+        (NO_LEADER, "kafka-configs --describe --entity-type brokers", r"for broker (\d)", "1 2"),
+        (NO_LEADER, "kafka-configs --describe --entity-type topics", r"for topic ([a-z]+)", "ledger notes old orders"),
+        (NO_COORDINATOR, "kafka-configs --describe --entity-type groups", r"billing-(\d)", "1 2"),
+        (NO_COORDINATOR, "kafka-consumer-groups --list", r"\S+", "archiver billing-1 billing-2 reader"),
+        (DELETED_TOPIC, "kafka-consumer-groups --describe --group archiver", r" (o\w+) ", "old orders"),
+        (DELETED_TOPIC, "groups archiver", r"o\w+\t0.*", "old 0 0 - - orders 0 3 11 8"),
+        (DELETED_TOPIC, "groups --topic notes", r"\n(\S+)", "reader worker"),
+        (NO_LEADER, "kafka-get-offsets --topic notes", r"\S+", "notes:0:10"),
+        (NO_LEADER, "transactions transfers", r"\n(.+)", "notes 1 unknown unknown orders 0 10 -"),
+        (NO_COORDINATOR, "transactions", r"\n(\S+)", "payments transfers"),
+    ],
+)
+def test_a_report_has_all_that_can_be_read(clusters, state, line, pattern, expected):
+    assert " ".join(re.findall(pattern, clusters(state).run(line).out)).split() == expected.split()
+
+
+@pytest.mark.parametrize(
+    ("line", "seconds"),
+    [
+        ("groups reader", RETRIES_S),
+        ("topics", 0),
+        ("describe notes", 0),
+        ("kafka-console-consumer --topic notes --from-beginning --max-messages 10", 0),
+    ],
+)
+def test_a_lookup_that_only_adds_a_detail_is_not_retried(clusters, line, seconds):
+    assert round(clusters(NO_LEADER).run(line, terminal=True).seconds) == seconds
 
 
 def test_each_format_has_its_own_mark_for_an_unknown_number(clusters):
@@ -243,6 +308,31 @@ def test_brokers_are_listed_whatever_answers_at_an_advertised_address(clusters, 
     done = cluster.run("brokers --json")
     assert (done.code, [row["state"] for row in json.loads(done.out)]) == (0, ["up"] * 3)
     assert done.err == "Warning: Cannot read the state of broker 2: refused\n"
+
+
+ADVICE = {"controllers": gap_output.NO_CONTROLLER, "listeners": "advertised.listeners", "brokers": "blumfeld brokers"}
+
+
+@pytest.mark.parametrize(
+    ("error", "with_controller", "without_controller"),
+    [
+        (OutOfReach("broker 2"), ["listeners"], ["controllers"]),
+        (RequestFailed(ErrorCode.REQUEST_TIMED_OUT, "creating a topic"), [], ["controllers"]),
+        (NoController("creating a topic"), [], []),  # its own message has the cause
+        (RequestFailed(ErrorCode.LEADER_NOT_AVAILABLE, "notes-1"), ["brokers"], ["brokers"]),
+        (RequestFailed(ErrorCode.COORDINATOR_NOT_AVAILABLE, "group reader"), ["brokers"], ["brokers"]),
+        (RequestFailed(ErrorCode.INVALID_CONFIG, "creating a topic"), [], []),
+        (WrongCluster("broker 2"), [], []),
+    ],
+)
+async def test_an_error_blames_the_controllers_only_if_none_responds(
+    monkeypatch, error, with_controller, without_controller
+):
+    for failure, expected in ((None, with_controller), (NoController("the quorum"), without_controller)):
+        monkeypatch.setattr("blumfeld.client.admin.nodes.request_quorum", AsyncMock(side_effect=failure))
+        message = await explain_client_error(Mock(), error)
+        assert message.startswith(str(error))
+        assert [name for name, phrase in ADVICE.items() if phrase in message] == expected
 
 
 @pytest.mark.parametrize("closed", ["stdout", "stderr"])
@@ -337,3 +427,19 @@ def test_the_console_consumer_reads_past_a_dead_leader_and_a_missing_one(group):
             assert (done.code, done.out.split(), done.seconds < 8) == (0, ["x"] * 10, True)
             assert "notes-1" in done.err
             cluster.universe.run(asyncio.sleep(15))
+
+
+@pytest.mark.parametrize(
+    ("leaders", "is_silent", "has_warned"),
+    [([0, 1], False, False), ([1, 2], False, False), ([0, -1], False, True), ([1, 2], True, True)],
+)
+async def test_the_console_consumer_warns_only_of_a_missing_or_dead_leader(
+    monkeypatch, capsys, leaders, is_silent, has_warned
+):
+    async def end_offsets(gaps, partitions):
+        gaps.note("the end offsets", "the lookup has failed")
+        gaps.silent_brokers.update({2: NodeConnectionError("refused")} if is_silent else {})
+
+    monkeypatch.setattr("blumfeld.client.admin.partition_offsets.end_offsets", end_offsets)
+    await console_consumer._warn_of_offline(Mock(silent_brokers=None), "notes", dict(enumerate(leaders)))
+    assert ("the lookup has failed" in capsys.readouterr().err) == has_warned

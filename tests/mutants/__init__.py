@@ -81,7 +81,12 @@ SUBJECTS = {
     ),
     "commands": Subject(
         sources=("blumfeld/cli/**/*.py",),
-        tests=("tests/cli/**/test_*.py", "tests/launch/**/test_*.py", *READER_TESTS),
+        tests=(
+            "tests/cli/**/test_*.py",
+            "tests/env/platform/test_linux_output.py",
+            "tests/launch/**/test_*.py",
+            *READER_TESTS,
+        ),
     ),
     "launch": Subject(
         sources=("blumfeld/launch/**/*.py",),

@@ -175,6 +175,29 @@ def test_a_paused_command_loses_its_turn_until_it_continues(connect, clock, kind
         assert fill(sink, [b"tea\n"]).is_done
 
 
+@pytest.mark.parametrize("obstacle", ["full pipe", "no room for the record", "another command's turn"])
+async def test_a_sink_sleeps_only_if_no_event_reports_its_turn_and_ever_longer(connect, clock, monkeypatch, obstacle):
+    reading, output = connect("pipe")
+    sink, progress, waits = sink_for(output), Progress([bytes(linux_output.DEFAULT_PIPE_BYTES // 2)]), []
+    if obstacle == "another command's turn":
+        lock_as_another_command(output, fcntl.F_WRLCK)
+    else:
+        output.write(bytes(linux_output.DEFAULT_PIPE_BYTES * (4 if obstacle == "full pipe" else 3) // 4))
+
+    async def wait(seconds="for the event"):
+        waits.append(seconds)
+        if len(waits) == 12:
+            lock_as_another_command(output, fcntl.F_UNLCK)
+            with suppress(BlockingIOError):
+                os.read(reading, 1 << 20)
+
+    monkeypatch.setattr(output_sinks, "_pause", wait)
+    monkeypatch.setattr(sink, "_wait_until_writable", wait)
+    await sink.write(progress)
+    pauses = [min(output_sinks.FIRST_PAUSE_S * 2**count, output_sinks.MAX_PAUSE_S) for count in range(12)]
+    assert (progress.is_done, waits) == (True, ["for the event"] * 12 if obstacle == "full pipe" else pauses)
+
+
 def test_a_command_that_waits_for_the_reader_keeps_its_turn(connect, clock):
     reading, output = connect("pipe")
     sink = sink_for(output)

@@ -1,0 +1,83 @@
+"""The offsets, backlogs and ages that `blumfeld groups` shows in each format, against a simulated broker."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+
+import pytest
+
+from blumfeld.client.admin.group_offsets import GroupOffsets, OffsetReset
+from tests.cli.simulated_records import simulated_commands
+
+
+@pytest.fixture(scope="module")
+def cli():
+    with simulated_commands() as commands, pytest.MonkeyPatch.context() as patch:
+        patch.setenv("COLUMNS", "200")
+        yield commands
+
+
+def commit(cli, group, topic, offset):
+    """Commit an offset of partition 0."""
+    cli.kafka.universe.run(GroupOffsets(cli.client, group, "").reset([OffsetReset(topic, 0, -1, offset, 0)]))
+
+
+def rows_of(result, first_cell):
+    assert result.code == 0, result
+    return [cells[1:] for cells in map(str.split, result.out.splitlines()) if cells[:1] == [first_cell]]
+
+
+@pytest.mark.parametrize(
+    ("committed", "is_purged", "deleted"), [(0, False, 0), (0, True, 3), (2, True, 1), (3, True, 0)]
+)
+def test_only_a_terminal_shows_how_much_of_the_lag_is_deleted(cli, committed, is_purged, deleted):
+    topic = cli.topic("abc")
+    commit(cli, topic, topic, committed)
+    if is_purged:
+        assert cli.run("topics", "purge", topic).code == 0
+    shown = cli.run("groups", topic, terminal=True).out
+    assert re.findall(r"start offset (\d+), .* (\S+) deleted", shown) == ([("3", str(deleted))] if deleted else [])
+    assert cli.run("groups", topic).screen[1:] == [f"{topic}\t0\t{committed}\t3\t{3 - committed}"]
+    assert json.loads(cli.run("groups", topic, "--json", terminal=True).out)[0]["lag"] == 3 - committed
+
+
+def test_a_partition_without_a_commit_gets_a_row_only_on_a_terminal_or_with_verbose(cli):
+    topic = cli.topic("a", "bc")
+    commit(cli, topic, topic, 1)
+    plain = cli.run("groups", topic)
+    assert rows_of(plain, topic) == [["0", "1", "1", "0"]]
+    assert "omits 1 partition(s) without a committed offset (backlog: 2)" in plain.err
+    rows = [["0", "1", "1", "0", "-"], ["1", "-", "2", "-", "2"]]
+    verbose, on_terminal = cli.run("groups", topic, "--verbose"), cli.run("groups", topic, terminal=True)
+    assert (rows_of(verbose, topic), verbose.err) == (rows, "")
+    assert (rows_of(on_terminal, topic), on_terminal.err) == ([["Empty"], *([*row, "-"] for row in rows)], "")
+
+
+def test_a_selection_of_topics_limits_the_groups_and_their_totals(cli):
+    selected, other = cli.topic("abc", "d"), cli.topic("abcde", "fg")
+    for group, topic in (("both", selected), ("both", other), ("other", other)):
+        commit(cli, group, topic, 1)
+
+    def totals(*options):
+        rows = json.loads(cli.run("groups", "--json", *options).out)
+        return {row["group"]: (row["lag"], row.get("backlog")) for row in rows if row["group"] in ("both", "other")}
+
+    assert totals() == {"both": (6, None), "other": (4, None)}
+    assert totals("--verbose") == {"both": (6, 3), "other": (4, 2)}
+    assert totals("--topic", selected) == {"both": (2, None)}
+    assert totals("--verbose", "--topic", selected) == {"both": (2, 1)}
+    assert rows_of(cli.run("groups", "--topic", selected, terminal=True), "both")[0][-2:] == ["2", "1"]
+
+
+@pytest.mark.parametrize(("committed", "age_s"), [(0, 5), (1, 2), (2, None)])
+def test_only_verbose_json_has_the_age_of_the_first_uncommitted_record(cli, committed, age_s):
+    topic, run = cli.topic("a"), cli.kafka.universe.run
+    run(asyncio.sleep(3))
+    run(cli.append(topic, 0, "b"))
+    commit(cli, topic, topic, committed)
+    run(asyncio.sleep(2))
+    age_ms = json.loads(cli.run("groups", topic, "--json", "--verbose").out)[0]["oldest_unread_ms"]
+    assert (age_ms and age_ms // 1000) == age_s
+    assert "oldest_unread_ms" not in cli.run("groups", topic, "--json").out
