@@ -170,6 +170,36 @@ def test_an_option_without_effect_gives_a_warning(up, options, warning):
     assert (warning in printed, bool(printed)) == (True, bool(warning)), printed
 
 
+@pytest.mark.parametrize("options", ["", "--node 2"])
+def test_the_warnings_about_saved_settings_are_printed(up, options):
+    succeed(up, f"{STORED} --set num.partitions=4")
+    printed = succeed(up, f"--data data {options} --unset num.partitions --unset a.b --unset c.d").stderr
+    assert [line.partition(" has no effect")[0] for line in printed.splitlines()] == [
+        "Warning: --unset a.b",
+        "Warning: --unset c.d",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("option", "listeners", "host", "port"),
+    [
+        ("--registry", "", "127.0.0.1", None),
+        ("--registry 0", "", "127.0.0.1", 0),
+        ("--registry localhost:7100", "", "localhost", 7100),
+        ("--registry", "http://127.0.0.2:7200", "127.0.0.2", 7200),
+        ("--registry 0", "http://127.0.0.2:7200", "127.0.0.2", 0),
+        ("--registry 7100", "https://127.0.0.2:7200", "127.0.0.2", 7100),
+        ("--registry localhost:7100", "https://127.0.0.2:7200", "localhost", 7100),
+    ],
+)
+def test_the_registry_takes_from_its_variable_only_what_the_option_leaves_open(up, option, listeners, host, port):
+    os.environ["SCHEMA_REGISTRY_LISTENERS"] = listeners
+    printed = succeed(up, f"{ONE} {option}").stderr
+    arguments, options = up.calls.RegistryProcess.call_args
+    assert (*arguments[:2], options["has_tls"]) == (host, port, listeners.startswith("https"))
+    assert ("port 8081 is in use" in printed) == (port is None)  # the fake registry has another port
+
+
 @pytest.mark.parametrize(("options", "ready_file"), [("", None), ("--ready-file ready --own-foreground", "ready")])
 def test_a_foreground_node_keeps_its_terminal_and_has_a_ready_file_only_on_request(up, options, ready_file):
     succeed(up, f"{ONE} {options}")
@@ -303,6 +333,20 @@ def test_a_start_on_data_or_ports_that_are_in_use_is_refused(up, obstacle, monke
         monkeypatch.setattr(conflicts, "explain_bind_error", lambda *_: "the port is in use")
     result = up("--data data")
     assert (result.exit_code, obstacle in result.stderr, up.calls.Supervisor.call_count) == (1, True, 1), result.output
+
+
+@pytest.mark.parametrize("is_node_down", [False, True])
+def test_a_refused_start_advises_only_the_restarts_of_its_own_cluster(up, is_node_down):
+    succeed(up, STORED)
+    nodes = [node._replace(process=up.machine.spawn()) for node in up.record.nodes]
+    up.machine.save(up.record._replace(process=up.machine.spawn(), nodes=nodes))
+    up.machine.kill(up.machine.save(up.machine.supervisor("other 2", {1: 7011, 2: 7012})).nodes[0].process)
+    if is_node_down:
+        up.machine.kill(nodes[1].process)
+    data = os.path.abspath("data")
+    down, *restarts = up("--data data").stderr.split("`")[1::2]
+    assert down == f"blumfeld down --data {data}"
+    assert [f"up -d --data {data} --node 2" in command for command in restarts] == [True] * is_node_down
 
 
 def test_a_start_replaces_a_dead_cluster_and_warns_if_it_takes_the_port_of_a_stopped_node(up):

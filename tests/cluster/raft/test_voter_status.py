@@ -1,6 +1,10 @@
-"""The status that a RaftDriver reports while its node's voter is replaced and removed."""
+"""The status that a RaftDriver reports while its node's voter is replaced and removed, and its advice."""
 
 from __future__ import annotations
+
+import logging
+
+import pytest
 
 from blumfeld.cluster.raft.driver import VoterStatus
 from blumfeld.env.memory_disk import MemoryDisk
@@ -9,6 +13,8 @@ from tests.cluster.raft import drivers
 from tests.cluster.raft.drivers import CLUSTER_ID, QUICK, Machine, Machines
 from tests.cluster.raft.quorum import key_of
 from tests.helpers.waiting import until
+
+ADVICE = "kafka-metadata-quorum.sh add-controller"
 
 
 async def test_a_replacement_awaits_its_vote_until_the_commit_and_a_removed_voter_does_not(monkeypatch) -> None:
@@ -35,3 +41,13 @@ async def test_a_replacement_awaits_its_vote_until_the_commit_and_a_removed_vote
         VoterStatus(everyone - {node.id}, is_voter=False, awaits_vote=False),
     ]
     await machines.stop()
+
+
+@pytest.mark.parametrize("joining", [{}, {"auto_join": True}, {"joins_once": True}])
+async def test_only_a_controller_that_will_not_join_by_itself_is_advised_to_be_added(caplog, joining) -> None:
+    caplog.set_level(logging.INFO, "blumfeld")
+    machines = Machines(1, observers=1, options=QUICK._replace(**joining))
+    await machines.start()
+    await until(lambda: machines[2].recorder.next_offset > 0)
+    await machines.stop()
+    assert caplog.text.count(ADVICE) == (0 if joining else 1)

@@ -290,6 +290,7 @@ def test_a_cluster_whose_children_have_all_failed_is_shown_as_dead(machine):
         (("died", 3), ("running", 0), 0),
         (("died", 3), ("running", 4), 4),
         (("died", 0), ("died", 4), 4),
+        (("stopped", 0), ("running", 4), 4),
         (("stopped", 3), ("running", 0), 0),
         (("stopped", 3), ("died", 4), 4),
         (("stopped", 3), ("stopped", 4), 0),

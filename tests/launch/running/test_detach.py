@@ -1,4 +1,4 @@
-"""Tests the limits on the logs of detached clusters."""
+"""Tests the limits on the logs of detached clusters, and how such a cluster leaves its terminal."""
 
 from __future__ import annotations
 
@@ -74,3 +74,26 @@ def test_only_a_long_wait_for_the_quorum_is_printed_however_late_it_begins(tmp_p
     child, printed = SimpleNamespace(poll=lambda: None), []
     assert detach._relay_start(child, str(log), str(tmp_path / "ready"), lambda line, err: printed.append(line))
     assert printed[:-1] == [warning] * is_printed
+
+
+def test_a_detached_process_keeps_neither_the_session_nor_a_file_of_its_caller(tmp_path, monkeypatch):
+    def get_inheritable(descriptor):
+        if descriptor == 9:  # that of the listing, which is closed by now
+            raise OSError(errno.EBADF, "closed")
+        return descriptor != 4
+
+    def redirect(source, descriptor):
+        streams[descriptor] = os.fstat(source).st_ino
+        if descriptor:
+            os.write(source, b"%d" % descriptor)
+
+    (log := tmp_path / "log").write_text("earlier ")
+    closed, streams, listing = [], {}, ["0", "1", "2", "3", "4", "9", "63"]
+    calls = {"get_inheritable": get_inheritable, "close": closed.append, "dup2": redirect}
+    monkeypatch.setattr(detach, "os", SimpleNamespace(listdir=lambda _: listing, devnull=os.devnull, **calls))
+    monkeypatch.setattr(detach, "system", system := Mock())
+    monkeypatch.setattr(detach, "threading", threading := Mock())
+    detach.leave_terminal(str(log))
+    assert (threading.Thread.call_args.kwargs["daemon"], threading.Thread.return_value.start.called) == (True, True)
+    assert (system.start_session.call_count, closed, log.read_text()) == (1, [3, 63], "earlier 12")
+    assert streams == {0: os.stat(os.devnull).st_ino, 1: log.stat().st_ino, 2: log.stat().st_ino}

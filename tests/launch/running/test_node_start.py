@@ -126,7 +126,22 @@ def test_a_node_that_is_not_a_full_member_starts_with_a_warning(machine, signals
 
     signals.on_step = step
     result = CliRunner().invoke(up.command, ["-d", "--node", "2"])
-    assert (result.exit_code, "Warning: node 2 is not a voter yet." in result.output) == (0, bool(lacking))
+    warnings = [f"Warning: node 2 {lacking}"] if lacking else []
+    assert (result.exit_code, [line.partition(". ")[0] for line in result.stderr.splitlines()]) == (0, warnings)
+
+
+def test_a_node_that_waits_for_a_majority_starts_without_a_warning(machine, signals, monkeypatch):
+    Ports(monkeypatch)
+    recorder = with_stopped_nodes(machine, 5, [2, 3, 4, 5])
+
+    def step():
+        for node_id in recorder.requests(START_REQUEST):
+            recorder.add_child(node_id, machine.spawn().pid, None)
+            recorder.note_ready(node_id, "is still starting", is_ready=False)
+
+    signals.on_step = step
+    result = CliRunner().invoke(up.command, ["-d", "--node", "2"])
+    assert (result.exit_code, "waits until a majority" in result.stdout, result.stderr) == (0, True, "")
 
 
 def test_what_a_node_lacks_is_written_only_if_it_changes_and_ends_with_its_process(machine, monkeypatch):

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from itertools import groupby
+from unittest.mock import AsyncMock
 
 import pytest
 
+from blumfeld.client.admin.configs import Configs
 from blumfeld.client.errors import RequestFailed
 from blumfeld.launch.seed import loading, seed_file
 from blumfeld.launch.seed.seed_file import SeedError, apply_seed, read_seed
@@ -81,6 +83,23 @@ def test_topics_without_records_share_their_requests(kafka, monkeypatch):
     assert all(kafka.offsets(name) == {0: 0, 1: 0} for name in topics)
 
 
+@pytest.mark.parametrize("is_topic_known", [False, True])
+def test_a_batch_waits_for_exactly_the_topics_that_lack_a_leader(kafka, is_topic_known):
+    metadata, asked = kafka._cluster.metadata, []
+
+    async def delay_b(names=(), **options):
+        response = await metadata(names or None, **options)
+        asked.append(list(names))
+        for topic in response.topics:
+            if topic.name == "b" and len(asked) <= 3:
+                (topic.partitions[1] if is_topic_known else topic).error_code = ErrorCode.LEADER_NOT_AVAILABLE
+        return response
+
+    kafka._cluster.metadata = delay_b
+    load(kafka, {name: {"partitions": 2} for name in "abc"})
+    assert asked[1:] == [["a", "b", "c"], ["b"], ["b"]]
+
+
 def test_a_topic_with_records_needs_one_request_of_each_kind_and_one_for_each_partition(kafka):
     records = [{"value": str(number), "partition": number % 2, "timestamp": 5} for number in range(4)]
     topics = {
@@ -95,6 +114,26 @@ def test_a_topic_with_records_needs_one_request_of_each_kind_and_one_for_each_pa
         stored = sorted(kafka.consume(name), key=lambda record: (record.partition, record.offset))
         assert [record.value for record in stored] == [b"0", b"2", b"1", b"3"]
         assert {record.timestamp == 5 for record in stored} == {number % 2 == 1}
+
+
+@pytest.mark.parametrize("is_first_request_missed", [False, True])
+def test_timestamps_are_refreshed_only_if_retention_would_soon_delete_them(kafka, monkeypatch, is_first_request_missed):
+    if is_first_request_missed:
+        monkeypatch.setattr(Configs, "describe_many", AsyncMock(return_value={}))
+    now_ms, hour_ms = kafka._cluster.env.clock.time_ms(), 3_600_000
+    timestamps = [now_ms - 1, now_ms - hour_ms]
+    configs = {
+        "short": {"retention.ms": 2 * hour_ms - 60_000},
+        "long": {"retention.ms": 2 * hour_ms + 60_000},
+        "unlimited": {"retention.ms": -1},
+        "compacted": {"retention.ms": hour_ms, "cleanup.policy": "compact"},
+        "both": {"retention.ms": hour_ms, "cleanup.policy": "compact,delete"},
+    }
+    records = [{"key": "k", "value": "v", "timestamp": each} for each in timestamps]
+    topics = {name: {"config": config, "records": records} for name, config in configs.items()}
+    load(kafka, topics, refresh_timestamps=True)
+    kept = [name for name in topics if [record.timestamp for record in kafka.consume(name)] == timestamps]
+    assert kept == ["long", "unlimited", "compacted"]
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ import pytest
 
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk
-from blumfeld.env.faulty_disk import FaultyDisk
+from blumfeld.env.faulty_disk import FaultyDisk, FaultyFile
 from blumfeld.storage.log.flush import GroupCommit
 from blumfeld.storage.log.log_config import FOREVER
 from blumfeld.storage.producer_state.snapshots import Snapshots
@@ -87,6 +87,16 @@ def test_partial_flush_persists_records_below_its_offset(seed: int) -> None:
     power_cut(bench)
     bench.open(recovery_point=8)
     assert bench.read_all()[:8] == list(range(8))
+
+
+@pytest.mark.parametrize("up_to", range(13))
+def test_partial_flush_syncs_only_the_segments_with_records_below_its_offset(up_to: int, monkeypatch) -> None:
+    bench, synced = faulty(0), []
+    bench.fill(12)
+    starts = [segment.base_offset for segment in bench.log.segments]
+    monkeypatch.setattr(FaultyFile, "sync", lambda file: synced.append(file.path.rpartition("/")[2]))
+    assert (len(starts) > 2, bench.log.flush(up_to)) == (True, up_to)
+    assert [name for name in synced if name.endswith(".log")] == [f"{each:020}.log" for each in starts if each < up_to]
 
 
 def test_flushing_twice_syncs_once(bench: LogHarness) -> None:
