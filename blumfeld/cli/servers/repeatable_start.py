@@ -155,4 +155,4 @@ def _port_options(request: StartOptions, resolved: Resolved, node: int | None) -
     if node is not None:
         return ["--port", str(request.port)] if request.port else []  # the port of the first node
     bound = parse_listeners(config).broker
-    return ["--port", str(bound[0].port)] if bound else []
+    return ["--port", str(bound[0].port if bound else request.port)]  # it also selects a controller's default profile

@@ -116,6 +116,11 @@ def _check_options_apply(resolved: Resolved, request: StartOptions, *, is_one_no
         raise click.UsageError(
             "--user, --oauth and --tls cannot secure only one node. Stop the cluster and start it without --node."
         )
+    if request.security is not None and not parse_listeners(config).broker:
+        raise click.UsageError(
+            "--user, --oauth and --tls secure the listeners for clients, and this node has only controller listeners. "
+            "Remove those options, and secure the controller listeners with properties."
+        )
     if has_acls and not config.optional_str("authorizer.class.name"):
         raise click.UsageError(
             f"The ACLs would not be enforced, because {config.origin('authorizer.class.name')} sets an empty "

@@ -27,6 +27,13 @@ from tests.launch.running.fake_records import HOST, Machine
 EXIT_CODE = 7
 """The exit code of the fake node and the fake supervisor."""
 CONSOLE_URL, REGISTRY_URL = "http://console.invalid:1", "http://registry.invalid:2"
+CONTROLLER = """node.id=1
+process.roles=controller
+listeners=CONTROLLER://127.0.0.1:7101
+controller.listener.names=CONTROLLER
+controller.quorum.voters=1@127.0.0.1:7101
+log.dirs=logs
+"""
 
 
 def ready_of(*node_ids, **fields):

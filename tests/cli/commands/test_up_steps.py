@@ -14,10 +14,11 @@ from blumfeld.launch.node_process.main import PRELOAD_VARIABLE, REGISTRATION_TIM
 from blumfeld.launch.processes.broker import StartFailed
 from blumfeld.launch.processes.registry_environment import URL_PROPERTY
 from blumfeld.launch.running import conflicts, detach, records
+from blumfeld.node.cluster_security import security_directory_for_port
 from blumfeld.node.errors import StartError
 from blumfeld.node.plan import PLAN_FILE, REPAIR_FILE, Plan
 from blumfeld.node.ready_file import Ready
-from tests.cli.commands.fake_start import CONSOLE_URL, EXIT_CODE, REGISTRY_URL, FakeStart, ready_of
+from tests.cli.commands.fake_start import CONSOLE_URL, CONTROLLER, EXIT_CODE, REGISTRY_URL, FakeStart, ready_of
 
 pytestmark = pytest.mark.skipif(os.name != "posix", reason="Windows has no records")
 
@@ -61,6 +62,8 @@ def test_only_a_process_without_an_owner_has_a_record(up, line, is_recorded):
         ("--node 1 --data empty", "an existing cluster. There is no cluster in empty.\n"),
         ("--node 1 --data data --seed seed.json", "cannot be combined with --node"),
         ("--node 1 --data data --user ann:a --sasl plain", "cannot secure only one node"),
+        ("--config controller.properties --user ann:a", "has only controller listeners"),
+        ("--config controller.properties --oauth", "has only controller listeners"),
         ("--sasl plain", "requires at least one --user"),
         (f"{ONE} --acl 'ann --cluster'", "ACLs require authentication"),
         (f"{ONE} --user ann --stop-with-stdin", "needs a password"),
@@ -76,6 +79,7 @@ def test_options_that_contradict_each_other_start_nothing(up, line, message):
         succeed(up, STORED)
     up.records = None
     Path("seed.json").write_text("{}")
+    Path("controller.properties").write_text(CONTROLLER)
     result = up(line)
     assert (result.exit_code, message in result.stderr, up.records) == (2, True, None), result.output
 
@@ -373,3 +377,17 @@ def test_security_files_are_private_and_recorded(up, data):
         bool(data),
     )
     assert up.calls.ConsoleProcess.call_args.kwargs["secured"] == "cluster"
+
+
+@pytest.mark.parametrize(
+    ("line", "ports"),
+    [(ONE, [7001]), (TWO, [7001, 7002]), ("--ports 7001,7003,7005", [7001, 7003, 7005])],
+)
+def test_every_broker_port_leads_to_the_security_files_while_the_cluster_runs(up, line, ports):
+    def registered():
+        return {port: path for port in range(7001, 7007) if (path := security_directory_for_port(port))}
+
+    found = {}
+    up.while_running = lambda: found.update(registered())
+    succeed(up, f"{line} --user ann:secret")
+    assert (found, registered()) == (dict.fromkeys(ports, up.record.security_directory), {})

@@ -19,7 +19,7 @@ from blumfeld.launch.running.guidance import advise_cluster_restart, advise_rest
 from blumfeld.launch.running.records import Start, encode, read_record, record_path
 from blumfeld.node.errors import StartError
 from blumfeld.node.plan import PLAN_FILE
-from tests.cli.commands.fake_start import EXIT_CODE, REGISTRY_URL, FakeStart, ready_of
+from tests.cli.commands.fake_start import CONTROLLER, EXIT_CODE, REGISTRY_URL, FakeStart, ready_of
 
 pytestmark = pytest.mark.skipif(os.name != "posix", reason="Windows has no records")
 
@@ -32,6 +32,7 @@ NODE = "node.id=1\nlisteners=PLAINTEXT://127.0.0.1:7101\nlog.dirs=logs\n"
 def up(tmp_path, monkeypatch):
     (home := tmp_path / 'Ann\'s "shop" $HOME').mkdir()
     (home / "node.properties").write_text(NODE)
+    (home / "controller.properties").write_text(CONTROLLER)
     return FakeStart(home, monkeypatch)
 
 
@@ -84,10 +85,13 @@ def follow(up, advice):
         ("--data data --brokers 2 --port 7001 --restart", {"KAFKA_CFG_NUM_PARTITIONS": "4"}),
         ("--data data --brokers 2 --port 7001", LISTENERS),
         ("--data data --ports 7001,7005", LISTENERS),
+        ("--data data --ports 7001", LISTENERS),
         ("--brokers 2 --port 7001", {"KAFKA_LOG_DIRS": "data"}),
         ("--config node.properties", {}),
         ("--config node.properties --port 7001 --set node.id=2", {}),
         ("--config node.properties --brokers 1", {}),
+        ("--config controller.properties", {}),
+        ("--config controller.properties --port 7001", {}),
         ("--port 7001 --node-ids 4", {"KAFKA_LOG_DIRS": "one,two"}),
     ],
 )
