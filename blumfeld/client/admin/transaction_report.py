@@ -43,6 +43,7 @@ class TransactionReport(Transactions):
         return dict(pair for pairs in found.values() for pair in pairs)
 
     async def blocked_partitions(self, transaction: Transaction) -> list[BlockedPartition]:
+        """Return the partitions in which the transaction is open, each with the consumer groups that it blocks."""
         found = await self._by_partition(transaction.partitions)
         blocked = [BlockedPartition(*key, None, None) for key, producers in found.items() if producers is None]
         own = [
