@@ -189,7 +189,7 @@ def test_many_errors_hide_no_other_one(monkeypatch):
 
 def test_wrong_arguments_are_rejected():
     with fake_world() as world:
-        with pytest.raises(ValueError, match="pass strict=True"):
+        with pytest.raises(ValueError, match=r"^ignore_errors: .*pass strict=True"):
             world.run(ignore_errors=["x"])
         with pytest.raises(ValueError, match=r"re\.escape"):
             world.run(strict=True, ignore_errors=["("])

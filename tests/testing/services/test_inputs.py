@@ -2,12 +2,14 @@
 
 import pytest
 
+from blumfeld.client.consumer.consumer import EARLIEST, Consumer
 from blumfeld.client.errors import RequestFailed
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.testing.kafka import connection_of
 from blumfeld.testing.services import inputs
 from blumfeld.testing.services.reading import Reading
 from blumfeld.testing.services.target import Target
+from tests.helpers.simulated_kafka import simulated_kafka
 from tests.helpers.tracked_cluster import JOIN, tracked_cluster
 from tests.testing.isolation.simulated_suite import simulated_suite
 
@@ -68,6 +70,23 @@ def test_a_backlog_is_a_record_that_exists_and_is_not_committed():
             suite.subscribe("visits", "new")
         with suite.test():
             assert not has_backlog("behind")
+
+
+@pytest.mark.parametrize("is_new", [False, True], ids=["old partition", "added between the lookups"])
+def test_values_are_read_from_the_committed_offset_or_else_from_the_start(monkeypatch, is_new):
+    values, offsets = [b"tea", b"coffee", b"milk"], Consumer.offsets
+
+    async def without_the_start(consumer, topic, partitions, timestamp):
+        return await offsets(consumer, topic, [0] if timestamp == EARLIEST else partitions, timestamp)
+
+    with simulated_kafka() as kafka:
+        kafka.topic("visits", partitions=2)
+        kafka.produce("visits", *values, partition=1)
+        if is_new:
+            monkeypatch.setattr(Consumer, "offsets", without_the_start)
+        for offset in (None, 0, 1, 2, 3):
+            committed = {} if offset is None else {("visits", 1): offset}
+            assert inputs.latest_values(connection_of(kafka), ["visits"], lambda _: 9, committed) == {*values[offset:]}
 
 
 def test_at_most_ten_names_are_shown():
