@@ -84,9 +84,11 @@ def _claim(
     directory = resolved.cluster_directory if node is None else options.data
     is_supervisor = _is_supervisor(options, resolved)
     record = describe_start(plan, resolved.node_id, resolved.config, directory, is_supervisor=is_supervisor)
-    others = running_records() if record.directories else ()
-    if node is None:
-        others = conflicts.stop_spare_supervisor(record, others)
+    others = running_records() if record.directories else []
+    if node is None and any(other.is_spare for other in others):
+        from blumfeld.launch.running.stopping import stop_spare_supervisor
+
+        others = stop_spare_supervisor(record, others)
     conflicts.check_not_running(record, others, node, _advise_restarts)
     undo.enter_context(saved_plan(plan, resolved.cluster_directory, security, StartError, click.ClickException))
     conflicts.check_ports_free(record, node)

@@ -13,28 +13,6 @@ from blumfeld.node.plan import LOOPBACK, is_log_directory
 from blumfeld.node.ports import bind_error
 
 
-def stop_spare_supervisor(own: Record, others: Sequence[Record]) -> Sequence[Record]:
-    """Stop a spare supervisor of the data of `own` if none of its cluster's nodes runs. Return the rest of `others`.
-
-    Raises StartError.
-    """
-    spare = next((other for other in others if other.is_spare and set(own.directories) & set(other.directories)), None)
-    if spare is None:
-        return others
-    from blumfeld.launch.running.clusters import known_clusters
-    from blumfeld.launch.running.selection import NotRecorded
-    from blumfeld.launch.running.stopping import StopError, stop_cluster
-
-    for cluster in known_clusters():
-        if any(record.process == spare.process for record in cluster.records) and not cluster.has_running_node:
-            try:
-                stop_cluster(cluster, kill=False)
-            except (StopError, NotRecorded) as error:
-                raise StartError(str(error)) from error
-            return [other for other in others if other != spare]
-    return others
-
-
 def check_not_running(
     own: Record, others: Sequence[Record], node_id: int | None, advise: Callable[[Record], list[str]]
 ) -> None:

@@ -17,7 +17,7 @@ from typing import Final
 import psutil
 
 from blumfeld.launch.running import cleanup
-from blumfeld.launch.running.clusters import RUNNING, LocalCluster
+from blumfeld.launch.running.clusters import RUNNING, LocalCluster, known_clusters
 from blumfeld.launch.running.records import (
     CLUSTER_STOP,
     STOP_REQUEST,
@@ -28,7 +28,8 @@ from blumfeld.launch.running.records import (
     read_records,
     record_path,
 )
-from blumfeld.launch.running.selection import check_unlocked
+from blumfeld.launch.running.selection import NotRecorded, check_unlocked
+from blumfeld.node.errors import StartError
 
 STOP_TIMEOUT_S: Final = 90.0
 POLL_S: Final = 0.01
@@ -74,6 +75,24 @@ def _describe_failures(supervisor: Record, node_ids: Sequence[int]) -> list[str]
         if (last := read_record(ended_path(supervisor.process))) is not None:
             return [f"  node {node.id}: {node.cause}" for node in last.nodes if node.id in node_ids and node.cause]
     return []
+
+
+def stop_spare_supervisor(own: Record, others: list[Record]) -> list[Record]:
+    """Stop a spare supervisor of the data of `own` if none of its cluster's nodes runs. Return the rest of `others`.
+
+    Raises StartError.
+    """
+    spare = next((other for other in others if other.is_spare and set(own.directories) & set(other.directories)), None)
+    if spare is None:
+        return others
+    for cluster in known_clusters():
+        if any(record.process == spare.process for record in cluster.records) and not cluster.has_running_node:
+            try:
+                stop_cluster(cluster, kill=False)
+            except (StopError, NotRecorded) as error:
+                raise StartError(str(error)) from error
+            return [other for other in others if other != spare]
+    return others
 
 
 def stop_node(cluster: LocalCluster, node_id: int, *, kill: bool) -> list[int]:

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-from itertools import product
-
 import pytest
 
 from blumfeld.launch.running import conflicts
-from blumfeld.launch.running.conflicts import check_not_running, check_ports_free, format_address, stop_spare_supervisor
-from blumfeld.launch.running.records import NodeRecord, read_records
+from blumfeld.launch.running.conflicts import check_not_running, check_ports_free, format_address
+from blumfeld.launch.running.records import NodeRecord
 from blumfeld.node.errors import StartError
 from blumfeld.node.plan import META_PROPERTIES
 from tests.launch.running.fake_ports import Ports
-from tests.launch.running.fake_signals import Signals
 
 PORTS = {1: 9092, 2: 9093}
 
@@ -82,25 +79,3 @@ def test_a_busy_port_gets_only_the_advice_that_can_help(
 @pytest.mark.parametrize(("host", "shown"), [("", "127.0.0.1"), ("::", "127.0.0.1"), ("::1", "[::1]"), ("a", "a")])
 def test_an_address_is_shown_as_a_local_client_needs_it(host, shown):
     assert format_address((host, 1)) == f"{shown}:1"
-
-
-@pytest.mark.parametrize(("is_spare", "has_node", "data"), list(product([True, False], [True, False], ["/shop", "/a"])))
-def test_a_start_stops_only_a_spare_supervisor_of_its_data_without_nodes(
-    machine, monkeypatch, is_spare, has_node, data
-):
-    Signals(machine, monkeypatch)
-    supervisor = machine.save(machine.supervisor("id /shop", PORTS, is_spare=is_spare).with_end(None))
-    machine.kill(*(node.process for node in supervisor.nodes))
-    if has_node:
-        machine.save(machine.node("id /shop", 1, ports=PORTS))
-    others = stop_spare_supervisor(machine.supervisor(f"id {data}", PORTS), read_records())
-    assert supervisor.is_running != (is_spare and not has_node and data == "/shop")
-    assert others == read_records()
-
-
-def test_a_start_fails_if_the_spare_supervisor_does_not_exit(machine, monkeypatch):
-    supervisor = machine.save(machine.supervisor("id /shop", PORTS, is_spare=True).with_end(None))
-    machine.kill(*(node.process for node in supervisor.nodes))
-    Signals(machine, monkeypatch).stuck.add(supervisor.process)
-    with pytest.raises(StartError, match=f"{supervisor.process.pid} are still running"):
-        stop_spare_supervisor(machine.supervisor("id /shop", PORTS), read_records())
