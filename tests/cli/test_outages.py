@@ -14,12 +14,14 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from blumfeld.cli.admin import group_details
 from blumfeld.cli.common import gap_output
 from blumfeld.cli.common.gap_output import print_gaps
 from blumfeld.cli.common.session import explain_client_error
 from blumfeld.cli.kafka_tools import TOOLS, console_consumer
 from blumfeld.cli.main import COMMANDS
 from blumfeld.client.admin.gaps import Gaps
+from blumfeld.client.admin.share_groups import Position
 from blumfeld.client.admin.transactions import Transactions
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import (
@@ -273,6 +275,33 @@ def test_each_format_has_its_own_mark_for_an_unknown_number(clusters):
     ]
     lines = run("kafka-consumer-groups --describe --group reader").out.splitlines()
     assert [line.split()[2:6] for line in lines[2:]] == [["0", "10", "10", "0"], ["1", "2", "-", "-"]]
+
+
+@pytest.mark.parametrize(
+    ("start", "lags", "expected"),
+    [
+        (-1, [-1], ["-", "-"]),
+        (4, [6], [4, 6]),
+        (0, [0], [0, 0]),
+        (0, [-1, 10], [0, 10]),
+        (0, [-1, -1], [0, "unknown"]),
+    ],
+    ids=["not started", "behind", "caught up", "a leader was elected meanwhile", "the coordinator lacks the end"],
+)
+def test_the_lag_of_a_share_group_is_unknown_only_with_a_gap(clusters, monkeypatch, start, lags, expected):
+    positions = AsyncMock(side_effect=[[Position("notes", 0, start, lag, 0)] for lag in lags])
+    monkeypatch.setattr(group_details, "positions", positions)
+    done = clusters(DELETED_TOPIC).run("groups worker --json")
+    assert [[row["start"], row["lag"]] for row in json.loads(done.out)] == [expected]
+    assert (done.code, "notes-0" in done.err) == (0, "unknown" in expected)
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_an_empty_table_says_whether_the_offsets_could_be_read(clusters, monkeypatch, has_failed):
+    failure = RequestFailed(ErrorCode.COORDINATOR_NOT_AVAILABLE, "group worker") if has_failed else None
+    monkeypatch.setattr(group_details, "positions", AsyncMock(side_effect=failure, return_value=[]))
+    done = clusters(DELETED_TOPIC).run("groups worker", terminal=True)
+    assert (done.code, "has not consumed" in done.out + done.err) == (has_failed, not has_failed)
 
 
 @pytest.mark.parametrize("line", ["groups", "groups reader", "groups worker", "topics", "describe notes"])

@@ -8,7 +8,9 @@ import re
 
 import pytest
 
+from blumfeld.cli.admin import group_details
 from blumfeld.client.admin.group_offsets import GroupOffsets, OffsetReset
+from blumfeld.client.admin.lag import PartitionLag
 from tests.cli.simulated_records import simulated_commands
 
 
@@ -81,3 +83,30 @@ def test_only_verbose_json_has_the_age_of_the_first_uncommitted_record(cli, comm
     age_ms = json.loads(cli.run("groups", topic, "--json", "--verbose").out)[0]["oldest_unread_ms"]
     assert (age_ms and age_ms // 1000) == age_s
     assert "oldest_unread_ms" not in cli.run("groups", topic, "--json").out
+
+
+@pytest.mark.parametrize(
+    ("lag", "found", "in_json", "in_table"),
+    [
+        (4, {"next_ms": 7_000}, 3_000, "3 s"),
+        (4, {"next_ms": 11_000}, 0, "0 s"),  # the producer's clock is ahead
+        (4, {}, None, "unknown"),
+        (4, None, None, "unknown"),
+        (1, {"has_only_markers": True}, None, "-"),
+        (0, {}, None, "-"),
+        ("-", None, None, "-"),
+        ("unknown", None, "unknown", "unknown"),
+        ("unknown", {}, "unknown", "unknown"),
+    ],
+)
+def test_an_age_that_is_unknown_differs_from_none(capsys, lag, found, in_json, in_table):
+    without_age = PartitionLag("orders", 0, 5, 9, 9, 4, None, None)
+    unread = {} if found is None else {("orders", 0): without_age._replace(**found)}
+
+    def printed(*, as_json):
+        rows, columns = [["orders", 0, lag]], ["topic", "partition", "lag"]
+        group_details._show_with_ages(rows, columns, "", unread=unread, now_ms=10_000, as_json=as_json)
+        return capsys.readouterr().out
+
+    assert json.loads(printed(as_json=True))[0]["oldest_unread_ms"] == in_json
+    assert printed(as_json=False).endswith(f"\t{in_table}\n")
