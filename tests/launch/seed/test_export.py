@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
@@ -69,6 +70,15 @@ def test_partitions_share_a_fetch_and_topics_share_their_offset_lookups():
         counts = count_requests(kafka._cluster)
         assert exported_values(kafka, 2) == {name: [(0, 18), (0, 19), (2, 0), (3, 1), (3, 2)] for name in names}
         assert (counts["Fetch"], counts["ListOffsets"], counts["Metadata"]) == (21, 2 * 2, 1 + 2 + 21)
+
+
+def test_each_broker_is_asked_only_for_the_partitions_that_it_leads():
+    def topic(name, leaders):
+        partitions = [SimpleNamespace(partition_index=at, leader_id=leader) for at, leader in enumerate(leaders)]
+        return SimpleNamespace(name=name, partitions=partitions[::-1])
+
+    metadata = SimpleNamespace(topics=[topic("a", [0, 1, 0, -1]), topic("b", [1, 2]), topic("offline", [-1])])
+    assert export._by_leader(metadata) == {0: [("a", [0, 2])], 1: [("a", [1]), ("b", [0])], 2: [("b", [1])]}
 
 
 @pytest.mark.parametrize("fault", ["lost connection", "omitted partition", "start before the log"])
