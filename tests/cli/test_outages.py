@@ -296,6 +296,19 @@ def test_the_lag_of_a_share_group_is_unknown_only_with_a_gap(clusters, monkeypat
     assert (done.code, "notes-0" in done.err) == (0, "unknown" in expected)
 
 
+@pytest.mark.parametrize(
+    ("group", "queue", "heading"),
+    [
+        ("worker", "notes", "worker  Empty  dead letter queue: 'notes'"),
+        ("worker", "", "worker  Empty"),
+        ("reader", "notes", "reader  Empty"),  # any group can have the config
+    ],
+)
+def test_only_a_share_group_is_shown_with_a_dead_letter_queue(clusters, monkeypatch, group, queue, heading):
+    monkeypatch.setattr(group_details, "visible_queue_topic", AsyncMock(return_value=queue))
+    assert clusters(DELETED_TOPIC).run(f"groups {group}", terminal=True).out.splitlines()[0] == heading
+
+
 @pytest.mark.parametrize("has_failed", [False, True])
 def test_an_empty_table_says_whether_the_offsets_could_be_read(clusters, monkeypatch, has_failed):
     failure = RequestFailed(ErrorCode.COORDINATOR_NOT_AVAILABLE, "group worker") if has_failed else None

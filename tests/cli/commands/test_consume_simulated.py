@@ -8,7 +8,8 @@ import json
 
 import pytest
 
-from blumfeld.cli.records.record_output import PAYLOAD_NOTE
+from blumfeld.cli.records.record_output import NO_SCHEMA, PAYLOAD_NOTE
+from blumfeld.cli.records.schema_hint import Subjects
 from blumfeld.client.admin.group_offsets import GroupOffsets
 from blumfeld.client.consumer.group_consumer import GroupConsumer
 from blumfeld.client.groups import Groups
@@ -55,6 +56,22 @@ def test_only_the_default_format_on_a_terminal_shows_payloads_after_one_note(cli
 def test_values_are_decoded_on_a_terminal_or_on_request(cli, terminal, arguments, printed):
     topic = cli.topic(["a", ENCODED], schemas=[SCHEMA])
     assert cli.run("consume", topic, "--from-start", *arguments, terminal=terminal)[:3] == (0, printed, "")
+
+
+@pytest.mark.parametrize("with_schema", [(), ("key",), ("value",), ("key", "value")])
+def test_a_terminal_marks_each_plain_part_that_has_a_subject(cli, monkeypatch, with_schema):
+    async def look_up(_, subject):
+        return subject.rpartition("-")[2] in with_schema
+
+    monkeypatch.setattr(Subjects, "_look_up", look_up)
+    topic, records = cli.topic(), [(None, "b"), ("a", None), ("a", "b")] * 2  # the repeats find both subjects known
+    for key, value in records:
+        cli.kafka.produce(topic, value, key=key)
+    lines = cli.run("consume", topic, "--from-start", terminal=True).screen
+    assert [(f"{NO_SCHEMA}a" in line, f"{NO_SCHEMA}b" in line) for line in lines] == [
+        (key is not None and "key" in with_schema, value is not None and "value" in with_schema)
+        for key, value in records
+    ]
 
 
 def test_a_key_is_decoded_although_the_value_is_plain(cli):
