@@ -159,6 +159,17 @@ def test_offsets_of_a_deleted_topic_are_removed_immediately() -> None:
     assert world.offsets("h") == {("users", 0): 4}
 
 
+@pytest.mark.parametrize("producer_id", [-1, 7], ids=["committed", "in an open transaction"])
+def test_a_deletion_removes_only_offsets_with_the_name_and_no_other_id(producer_id: int) -> None:
+    world, deleted_id = world_with_retention(), b"o" * 16
+    for topic, (partition, topic_id) in product(("orders", "users"), enumerate((bytes(16), deleted_id, b"n" * 16))):
+        committed = CommittedOffset(5, -1, "", START_MS, topic_id=topic_id)
+        world.write(offset_commit("g", topic, partition, committed), producer_id=producer_id)
+    world.apply_decision(world.machine.on_topics_deleted([("orders", deleted_id)]))
+    world.machine.replay_end_transaction(7, committed=True)
+    assert sorted(world.offsets()) == [("orders", 2), ("users", 0), ("users", 1), ("users", 2)]
+
+
 @pytest.mark.parametrize("producer_id", [-1, 7])
 def test_repeated_deletion_keeps_an_offset_that_was_committed_for_the_recreated_topic(producer_id: int) -> None:
     world = world_with_retention()

@@ -83,6 +83,19 @@ def test_topics_without_records_share_their_requests(kafka, monkeypatch):
     assert all(kafka.offsets(name) == {0: 0, 1: 0} for name in topics)
 
 
+def test_every_creation_gives_the_controller_the_timeout_of_the_client(kafka):
+    any_broker, timeouts_ms = kafka._cluster.any_broker, []
+
+    def send(request):
+        if isinstance(request, CreateTopicsRequest):
+            timeouts_ms.append(request.timeout_ms)
+        return any_broker(request)
+
+    kafka._cluster.any_broker = send
+    load(kafka, {"a": {}, "b": {}, "c": GOOD})
+    assert timeouts_ms == [kafka._cluster.timeout_s * 1000] * 3
+
+
 @pytest.mark.parametrize("is_topic_known", [False, True])
 def test_a_batch_waits_for_exactly_the_topics_that_lack_a_leader(kafka, is_topic_known):
     metadata, asked = kafka._cluster.metadata, []
