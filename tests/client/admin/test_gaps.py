@@ -1,14 +1,23 @@
 """Tests of the retries and the completeness of a report. cli/test_outages.py tests what the commands print."""
 
 import asyncio
-from itertools import product
+from itertools import combinations, product
 
 import pytest
 
 from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.admin.group_report import GroupReport
+from blumfeld.client.admin.share_groups import Position
 from blumfeld.client.cluster import MAX_RETRY_S
-from blumfeld.client.errors import RequestFailed
+from blumfeld.client.errors import (
+    HandshakeFailed,
+    LoginFailed,
+    NoBroker,
+    NodeConnectionError,
+    RequestFailed,
+    UnsupportedByPeer,
+    WrongCluster,
+)
 from blumfeld.client.groups import Groups
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.list_groups import ListGroupsRequest
@@ -17,54 +26,97 @@ from tests.helpers.simulated_kafka import simulated_kafka
 
 RETRY_S = 5
 LOADING = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+DENIED = RequestFailed(ErrorCode.TOPIC_AUTHORIZATION_FAILED, "the lookup")
 
 
 @pytest.fixture(scope="module")
-def kafka():
-    with simulated_kafka() as kafka:
-        yield kafka
+def kit():
+    with simulated_kafka() as kit:
+        yield kit
 
 
 class Lookup:
     """A lookup that fails for a time, counted from its creation."""
 
-    def __init__(self, kafka, outage_s, code=LOADING):
-        self._universe, self._code, self._ends_at = kafka.universe, code, kafka.universe.now + outage_s
+    def __init__(self, kit, outage_s, error=None):
+        self._universe, self._ends_at = kit.universe, kit.universe.now + outage_s
+        self._error = error or RequestFailed(LOADING, "the lookup")
         self.attempts = 0
 
     async def __call__(self):
         self.attempts += 1
+        assert self.attempts < 2 * RETRY_S / MAX_RETRY_S, "retries must back off"
         if self._universe.now < self._ends_at:
-            raise RequestFailed(self._code, "the lookup")
+            raise self._error
         return "answer"
 
 
 @pytest.mark.parametrize("outage_s", [0, 0.01, 1, RETRY_S - MAX_RETRY_S, RETRY_S + 0.01, 60])
-def test_only_an_outage_that_outlasts_the_retries_leaves_a_gap(kafka, outage_s):
-    gaps, started = Gaps(kafka._cluster, RETRY_S), kafka.universe.now
-    answer = kafka.universe.run(gaps.attempt("the offsets", Lookup(kafka, outage_s)))
+def test_only_an_outage_that_outlasts_the_retries_leaves_a_gap(kit, outage_s):
+    gaps, started = Gaps(kit._cluster, RETRY_S), kit.universe.now
+    answer = kit.universe.run(gaps.attempt("the offsets", Lookup(kit, outage_s)))
     expected = (None, True, 1) if outage_s > RETRY_S else ("answer", False, 0)
     assert (answer, gaps.has_failed, len(gaps.lines())) == expected
-    assert kafka.universe.now - started <= min(outage_s + MAX_RETRY_S, RETRY_S)
+    assert kit.universe.now - started <= min(outage_s + MAX_RETRY_S, RETRY_S)
 
 
-def test_all_lookups_share_one_period_of_retries_from_the_first_failure(kafka):
-    gaps, run = Gaps(kafka._cluster, RETRY_S), kafka.universe.run
-    assert run(gaps.attempt("the topics", Lookup(kafka, 0))) == "answer"
+def test_all_lookups_share_one_period_of_retries_from_the_first_failure(kit):
+    gaps, run = Gaps(kit._cluster, RETRY_S), kit.universe.run
+    assert run(gaps.attempt("the topics", Lookup(kit, 0))) == "answer"
     run(asyncio.sleep(2 * RETRY_S))
-    assert run(gaps.attempt("the groups", Lookup(kafka, 0.6 * RETRY_S))) == "answer"
-    assert run(gaps.attempt("the offsets", Lookup(kafka, 0.6 * RETRY_S))) is None
+    assert run(gaps.attempt("the groups", Lookup(kit, 0.6 * RETRY_S))) == "answer"
+    assert run(gaps.attempt("the offsets", Lookup(kit, 0.6 * RETRY_S))) is None
     run(asyncio.sleep(MAX_RETRY_S))
     for outage_s, answer in ((1, None), (0, "answer")):
-        late = Lookup(kafka, outage_s)
+        late = Lookup(kit, outage_s)
         assert (run(gaps.attempt("the producers", late)), late.attempts) == (answer, 1)
 
 
-def test_a_denied_lookup_is_neither_retried_nor_a_gap(kafka):
-    gaps, denied = Gaps(kafka._cluster, RETRY_S), Lookup(kafka, 1, ErrorCode.GROUP_AUTHORIZATION_FAILED)
-    with pytest.raises(RequestFailed):
-        kafka.universe.run(gaps.attempt("the groups", denied))
+def test_the_client_of_a_report_adds_no_retries_of_its_own(kit):
+    gaps, lookup = Gaps(kit._cluster, 0), Lookup(kit, 60)
+    assert kit.universe.run(gaps.attempt("the offsets", lambda: gaps.cluster.retry(lookup))) is None
+    assert lookup.attempts == 1
+
+
+def caused_by(error, cause):
+    error.__cause__ = cause
+    return error
+
+
+@pytest.mark.parametrize("error", [NoBroker("down"), NodeConnectionError("reset")], ids=repr)
+def test_a_lost_connection_is_retried(kit, error):
+    assert kit.universe.run(Gaps(kit._cluster, RETRY_S).attempt("the groups", Lookup(kit, 1, error))) == "answer"
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        DENIED,
+        *(kind("refused") for kind in (LoginFailed, HandshakeFailed, UnsupportedByPeer, WrongCluster)),
+        caused_by(NoBroker("no broker could be reached"), LoginFailed("refused")),
+    ],
+    ids=lambda error: type(error).__name__,
+)
+def test_an_error_that_is_no_outage_is_neither_retried_nor_a_gap(kit, error):
+    gaps, denied = Gaps(kit._cluster, RETRY_S), Lookup(kit, 1, error)
+    with pytest.raises(type(error)):
+        kit.universe.run(gaps.attempt("the groups", denied))
     assert (denied.attempts, gaps.lines(), gaps.has_failed) == (1, [], False)
+
+
+def test_only_the_partitions_with_a_retriable_error_are_asked_again(kit):
+    loading, asked = RequestFailed(LOADING, "the lookup"), []
+    answers = [[DENIED], [7], [loading, loading, 8], [loading, DENIED]]
+
+    async def ask(leader, led):
+        asked.append([key.partition for key in led])
+        return {key: answers[key.partition].pop(0) for key in led}
+
+    kit.topic("orders", partitions=len(answers))
+    wanted = [("orders", index) for index in range(len(answers) + 1)]
+    results = kit.universe.run(Gaps(kit._cluster, RETRY_S).ask_leaders("the offsets", wanted, ask))
+    assert results == dict(zip(wanted, [DENIED, 7, 8, DENIED], strict=False))
+    assert asked == [[0, 1, 2, 3], [2, 3], [2]]
 
 
 @simulated(brokers=3)
@@ -86,15 +138,35 @@ async def test_a_broker_that_refuses_connections_is_tried_again_only_during_the_
 
 @pytest.mark.parametrize("listing", [GroupReport.listed, GroupReport.fetched, GroupReport.summaries])
 @pytest.mark.parametrize("responses", list(product([True, False], repeat=2)), ids=str)
-def test_groups_are_complete_only_if_every_listing_was(kafka, monkeypatch, listing, responses):
+def test_groups_are_complete_only_if_every_listing_was(kit, monkeypatch, listing, responses):
     async def loading(*_):
         raise RequestFailed(LOADING, "the groups")
 
-    gaps = Gaps(kafka._cluster, 0)
+    gaps = Gaps(kit._cluster, 0)
     report = GroupReport(gaps)
     for responds in responses:
         with monkeypatch.context() as patch:
             if not responds:
                 patch.setattr(Groups, "listed_by", loading)
-            kafka.universe.run(listing(report))
+            kit.universe.run(listing(report))
     assert report.is_complete == all(responses) == (not gaps.lines())
+
+
+@pytest.mark.parametrize("lacks_coordinator", [False, True])
+def test_a_share_lag_is_unknown_without_an_end_offset_or_if_a_missing_coordinator_may_hide_its_start(
+    kit, monkeypatch, lacks_coordinator
+):
+    async def note_missing_coordinators(gaps, subject, topic):
+        if lacks_coordinator:
+            gaps.note(subject, "there is no leader")
+        return lacks_coordinator
+
+    monkeypatch.setattr(Gaps, "note_missing_coordinators", note_missing_coordinators)
+    starts_and_lags = {"behind": (3, 5), "done": (0, 0), "no end": (0, -1), "not started": (-1, -1)}
+    for count in range(len(starts_and_lags) + 1):
+        for topics in combinations(starts_and_lags, count):
+            gaps = Gaps(kit._cluster)
+            positions = [Position(topic, 0, *starts_and_lags[topic], 0) for topic in topics]
+            unknown = kit.universe.run(GroupReport(gaps).unknown_shares(positions))
+            expected = {*topics} & ({"no end", "not started"} if lacks_coordinator else {"no end"})
+            assert ({key.topic for key in unknown}, len(gaps.lines())) == (expected, len(expected)), topics

@@ -14,45 +14,45 @@ NOT_FOUND = "^offsets of group couriers: GROUP_ID_NOT_FOUND: There is no such gr
 
 
 @pytest.fixture
-def kafka():
+def kit():
     """A client of a broker with the topic orders and the empty share group couriers, which has no share state."""
-    with simulated_kafka() as kafka:
-        kafka.produce("orders", "parcel")
-        assert kafka.committed("couriers") == {}  # This also waits for the coordinator.
-        coordinator = kafka._run(kafka._cluster.coordinator("couriers"))
+    with simulated_kafka() as kit:
+        kit.produce("orders", "parcel")
+        assert kit.committed("couriers") == {}  # This also waits for the coordinator.
+        coordinator = kit._run(kit._cluster.coordinator("couriers"))
         for epoch in (0, -1):
             request = ShareGroupHeartbeatRequest(
                 group_id="couriers", member_id="ada", member_epoch=epoch, subscribed_topic_names=["missing"]
             )
-            assert not kafka._run(kafka._cluster.broker(coordinator, request)).error_code
-        yield kafka
+            assert not kit._run(kit._cluster.broker(coordinator, request)).error_code
+        yield kit
 
 
-def test_committed_offsets_of_a_share_group_are_an_error(kafka):
+def test_committed_offsets_of_a_share_group_are_an_error(kit):
     with pytest.raises(RequestFailed, match=NOT_FOUND):
-        kafka.committed("couriers")
+        kit.committed("couriers")
     with pytest.raises(RequestFailed, match=NOT_FOUND):
-        kafka._run(GroupOffsets(kafka._cluster, "couriers", CLASSIC).delete_offsets({"orders": [0]}))
-    assert kafka.committed("another") == {}
+        kit._run(GroupOffsets(kit._cluster, "couriers", CLASSIC).delete_offsets({"orders": [0]}))
+    assert kit.committed("another") == {}
 
 
-def test_a_group_without_offsets_on_a_broker_that_cannot_filter_groups_by_type(kafka, monkeypatch):
-    send = kafka._cluster.broker
+def test_a_group_without_offsets_on_a_broker_that_cannot_filter_groups_by_type(kit, monkeypatch):
+    send = kit._cluster.broker
 
     def send_to_old_broker(node, request, **options):
         if isinstance(request, ListGroupsRequest):
             options["max_version"] = 4
         return send(node, request, **options)
 
-    monkeypatch.setattr(kafka._cluster, "broker", send_to_old_broker)
-    assert kafka.committed("another") == {}
+    monkeypatch.setattr(kit._cluster, "broker", send_to_old_broker)
+    assert kit.committed("another") == {}
 
 
 @pytest.mark.parametrize("method", ["assert_committed", "assert_consumed", "wait_until_consumed"])
-def test_a_wait_for_the_commit_of_a_share_group_fails_at_once(kafka, method):
+def test_a_wait_for_the_commit_of_a_share_group_fails_at_once(kit, method):
     with pytest.raises(RequestFailed, match=NOT_FOUND):
-        getattr(kafka, method)("couriers", "orders")
-    assert kafka.pauses == 0
+        getattr(kit, method)("couriers", "orders")
+    assert kit.pauses == 0
 
 
 @pytest.mark.parametrize(
@@ -62,14 +62,14 @@ def test_a_wait_for_the_commit_of_a_share_group_fails_at_once(kafka, method):
         ("missing", "This broker has no such topic or partition."),
     ],
 )
-def test_deleting_offsets_of_a_group_without_share_state_is_an_error(kafka, topic, cause):
+def test_deleting_offsets_of_a_group_without_share_state_is_an_error(kit, topic, cause):
     with pytest.raises(RequestFailed, match=f"^topic {topic}: UNKNOWN_TOPIC_OR_PARTITION: {cause}$"):
-        kafka._run(GroupOffsets(kafka._cluster, "couriers", SHARE).delete_offsets({topic: None}))
+        kit._run(GroupOffsets(kit._cluster, "couriers", SHARE).delete_offsets({topic: None}))
 
 
 @pytest.mark.parametrize(("topic", "advice"), [("orders", []), ("order", ["Did you mean orders?"])])
-def test_a_command_suggests_another_topic_only_if_the_given_one_is_missing(kafka, topic, advice):
+def test_a_command_suggests_another_topic_only_if_the_given_one_is_missing(kit, topic, advice):
     with pytest.raises(RequestFailed) as raised:
-        kafka._run(GroupOffsets(kafka._cluster, "couriers", SHARE).delete_offsets({topic: None}))
-    message = kafka._run(explain_client_error(kafka._cluster, raised.value))
+        kit._run(GroupOffsets(kit._cluster, "couriers", SHARE).delete_offsets({topic: None}))
+    message = kit._run(explain_client_error(kit._cluster, raised.value))
     assert message.splitlines() == [str(raised.value), *advice]

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import aclosing, nullcontext
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
 
+from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import Consumed, Consumer, FetchResult
 from blumfeld.client.consumer.fetcher import Fetcher
 from blumfeld.client.consumer.position import Cause, Position, reconcile_all
 from blumfeld.client.consumer.reader import Reader
-from blumfeld.client.errors import RequestFailed
+from blumfeld.client.errors import LoginFailed, NoBroker, RequestFailed
 from blumfeld.client.generation import Generation
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata import MetadataRequest, MetadataResponse
@@ -173,6 +175,45 @@ async def test_the_errors_after_which_a_reader_fetches_again(monkeypatch, code, 
     async with aclosing(reader.batches()) as batches:
         with nullcontext() if is_repeated else pytest.raises(RequestFailed, match=code.name):
             assert await anext(batches) == records
+
+
+@pytest.mark.parametrize("skips_offline", [False, True])
+@pytest.mark.parametrize("failing", [{1}, {2}, {1, 2}], ids=str)
+@pytest.mark.parametrize(
+    ("error", "is_outage"),
+    [
+        (NoBroker("the broker is down"), True),
+        (RequestFailed(ErrorCode.LEADER_NOT_AVAILABLE, "t"), True),
+        (RequestFailed(ErrorCode.TOPIC_AUTHORIZATION_FAILED, "t"), False),
+        (LoginFailed("the password is wrong"), False),
+    ],
+)
+async def test_a_reader_skips_a_leader_only_on_request_and_in_an_outage(error, is_outage, failing, skips_offline):
+    async def fetch_at(leader, positions):
+        if leader in down:
+            raise error
+        return [
+            FetchResult("t", index, ErrorCode.NONE, [Consumed("t", index, at.offset, 0, None, b"v", ())], at.offset + 1)
+            for (_, index), at in positions.items()
+        ]
+
+    async def read(count):
+        return [(record.partition, record.offset - START) for _ in range(count) for record in await anext(batches)]
+
+    cluster, offsets, down = Cluster(1, 2), {"t": {0: START, 1: START}}, set(failing)
+    cluster.retry_timeout_s = partial(ClusterClient.retry_timeout_s, SimpleNamespace(timeout_s=60))
+    consumer = SimpleNamespace(fetch_at=fetch_at)
+    reader = Reader(cluster, consumer, offsets, on_jump=cluster.on_jump, skips_offline=skips_offline)
+    async with aclosing(reader.batches()) as batches:
+        if skips_offline and is_outage and len(failing) == 1:
+            available, skipped = (1, 0) if failing == {1} else (0, 1)
+            assert await read(2) == [(available, 0), (available, 1)]
+            down.clear()
+            assert set(await read(2)) == {(available, 2), (skipped, 0)}
+        else:
+            with pytest.raises(type(error)):
+                await read(1)
+            assert offsets == {"t": {0: START, 1: START}}
 
 
 def test_a_fetcher_leaves_a_vanished_partition_to_the_rebalance(monkeypatch):

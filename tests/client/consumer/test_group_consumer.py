@@ -136,6 +136,41 @@ async def test_member_leaves_after_max_poll_interval_and_rejoins_on_poll(world: 
         assert idle.member.member_id != before.member_id
 
 
+@pytest.mark.parametrize(
+    ("is_polling", "max_poll_interval_s", "expected"),
+    [(True, None, [False]), (False, None, [True, "timeout"]), (True, 60, [False]), (False, 60, [True])],
+)
+@simulated(brokers=1, config={"offsets.topic.num.partitions": "1"})
+async def test_only_a_rebalance_between_polls_asks_for_a_poll_and_keeps_a_given_interval(
+    world: World,
+    monkeypatch: pytest.MonkeyPatch,
+    is_polling: bool,
+    max_poll_interval_s: int | None,
+    expected: list[bool | str],
+) -> None:
+    harness = await start(world)
+    calls: list[bool | str] = []
+    async with GroupConsumer(
+        harness.cluster,
+        harness.group,
+        [harness.topic],
+        max_poll_interval_s=max_poll_interval_s,
+        on_poll_needed=calls.append,
+        on_poll_timeout=lambda: calls.append("timeout"),
+    ) as member:
+        while not member.owned:
+            await member.poll()
+        monkeypatch.setattr("blumfeld.client.consumer.group_consumer.MAX_POLL_INTERVAL_S", 1)
+        calls.clear()
+        await asyncio.sleep(2)
+        assert calls == []
+        other = harness.member()
+        await (member.poll(15) if is_polling else asyncio.sleep(15))
+        assert calls == expected
+        assert (len(other.partitions) == 6) == ("timeout" in expected)
+        await other.stop()
+
+
 @simulated(brokers=1)
 async def test_static_member_rejoins_without_rebalance_and_fences_a_duplicate(world: World) -> None:
     harness = await start(world)

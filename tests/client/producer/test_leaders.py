@@ -16,65 +16,65 @@ WIDTH = 30
 
 
 @pytest.fixture
-def kafka():
-    with simulated_kafka() as kafka:
-        kafka.topic("wide", partitions=WIDTH)
-        yield kafka
+def kit():
+    with simulated_kafka() as kit:
+        kit.topic("wide", partitions=WIDTH)
+        yield kit
 
 
-def send(kafka, producer, partitions, **options):
+def send(kit, producer, partitions, **options):
     messages = [Message(b"v", partition=index) for index in partitions]
-    return kafka.universe.run(producer.send("wide", messages, now_ms=kafka._env.clock.time_ms(), **options))
+    return kit.universe.run(producer.send("wide", messages, now_ms=kit._env.clock.time_ms(), **options))
 
 
 @pytest.mark.parametrize("acks", [-1, 0])
 @pytest.mark.parametrize("kind", [Producer, RandomStartProducer])
-def test_a_send_to_every_partition_looks_up_the_topic_once(kafka, kind, acks):
-    counts = count_requests(kafka._cluster)
-    send(kafka, kind(kafka._cluster), range(WIDTH), acks=acks)
+def test_a_send_to_every_partition_looks_up_the_topic_once(kit, kind, acks):
+    counts = count_requests(kit._cluster)
+    send(kit, kind(kit._cluster), range(WIDTH), acks=acks)
     assert counts == {"Metadata": 1, "Produce": WIDTH}
 
 
 @pytest.mark.parametrize("is_recreated", [False, True], ids=["extended", "recreated"])
-def test_the_next_send_sees_a_changed_topic_without_a_failed_request(kafka, monkeypatch, is_recreated):
+def test_the_next_send_sees_a_changed_topic_without_a_failed_request(kit, monkeypatch, is_recreated):
     monkeypatch.setattr(leaders, "MAX_AGE_S", 3600)
-    producer = Producer(kafka._cluster)
-    send(kafka, producer, [0])
+    producer = Producer(kit._cluster)
+    send(kit, producer, [0])
     if is_recreated:
-        kafka.delete_topic("wide")
-        kafka.topic("wide", partitions=WIDTH + 1)
+        kit.delete_topic("wide")
+        kit.topic("wide", partitions=WIDTH + 1)
     else:
-        kafka.universe.run(kafka._cluster.add_partitions("wide", WIDTH + 1))
-    counts = count_requests(kafka._cluster)
-    assert send(kafka, producer, [0, WIDTH]) == [(0, 0 if is_recreated else 1), (WIDTH, 0)]
+        kit.universe.run(kit._cluster.add_partitions("wide", WIDTH + 1))
+    counts = count_requests(kit._cluster)
+    assert send(kit, producer, [0, WIDTH]) == [(0, 0 if is_recreated else 1), (WIDTH, 0)]
     assert counts == {"Metadata": 1, "Produce": 2}
 
 
-def test_a_batch_follows_a_topic_that_changes_after_its_lookup(kafka, monkeypatch):
+def test_a_batch_follows_a_topic_that_changes_after_its_lookup(kit, monkeypatch):
     monkeypatch.setattr(leaders, "MAX_AGE_S", 3600)
-    producer = Producer(kafka._cluster)
+    producer = Producer(kit._cluster)
 
     def append(partition):
-        return kafka.universe.run(producer.append("wide", partition, [Message(b"v")], now_ms=1))
+        return kit.universe.run(producer.append("wide", partition, [Message(b"v")], now_ms=1))
 
     assert append(0) == 0
-    kafka.universe.run(kafka._cluster.add_partitions("wide", WIDTH + 1))
+    kit.universe.run(kit._cluster.add_partitions("wide", WIDTH + 1))
     assert append(WIDTH) == 0
-    kafka.delete_topic("wide")
-    kafka.topic("wide", partitions=1)
+    kit.delete_topic("wide")
+    kit.topic("wide", partitions=1)
     assert append(0) == 0
     with pytest.raises(ValueError, match="has no partition 1: it has only partition 0"):
         append(1)
 
 
-def test_metadata_expires_and_is_then_discarded(kafka):
-    known, cluster = Leaders(kafka._cluster), kafka._cluster
-    kafka.topic("other")
-    destination = kafka.universe.run(known.look_up("wide", 0))
+def test_metadata_expires_and_is_then_discarded(kit):
+    known, cluster = Leaders(kit._cluster), kit._cluster
+    kit.topic("other")
+    destination = kit.universe.run(known.look_up("wide", 0))
     assert known.known("wide", 1) == destination
-    kafka.universe.run(asyncio.sleep(leaders.MAX_AGE_S * 1.01))
+    kit.universe.run(asyncio.sleep(leaders.MAX_AGE_S * 1.01))
     assert known.known("wide", 1) is None
-    known.update(kafka.universe.run(cluster.topic("other")))
+    known.update(kit.universe.run(cluster.topic("other")))
     assert list(known._topics) == ["other"]
 
 
@@ -101,31 +101,31 @@ async def test_concurrent_lookups_share_one_request(world, monkeypatch, first):
     assert counts == {"Metadata": 2 if first == "is cancelled" else 1}
 
 
-def test_an_idle_idempotent_producer_looks_up_a_wide_topic_once(kafka):
+def test_an_idle_idempotent_producer_looks_up_a_wide_topic_once(kit):
     async def post_twice():
-        producer = IdempotentProducer(kafka._cluster)
+        producer = IdempotentProducer(kit._cluster)
         await (await producer.post("wide", Message(b"v")))
         await asyncio.sleep(1)
-        counts = count_requests(kafka._cluster)
+        counts = count_requests(kit._cluster)
         outcomes = await asyncio.gather(
             *[await producer.post("wide", Message(b"v", partition=n)) for n in range(WIDTH)]
         )
         assert [outcome.error for outcome in outcomes] == [None] * WIDTH
         return counts["Metadata"]
 
-    assert kafka.universe.run(post_twice()) == 1
+    assert kit.universe.run(post_twice()) == 1
 
 
 @pytest.mark.parametrize(("age_s", "lookups"), [(0, 0), (2 * leaders.MAX_AGE_S, 1)])
-def test_metadata_from_the_caller_saves_the_lookup_while_it_is_recent(kafka, age_s, lookups):
+def test_metadata_from_the_caller_saves_the_lookup_while_it_is_recent(kit, age_s, lookups):
     async def post():
-        producer = IdempotentProducer(kafka._cluster)
+        producer = IdempotentProducer(kit._cluster)
         await (await producer.post("other", Message(b"v")))  # gets the producer ID
-        producer.use_metadata(await kafka._cluster.topic("wide"))
+        producer.use_metadata(await kit._cluster.topic("wide"))
         await asyncio.sleep(age_s)
-        counts = count_requests(kafka._cluster)
+        counts = count_requests(kit._cluster)
         assert (await (await producer.post("wide", Message(b"v")))).error is None
         return counts["Metadata"]
 
-    kafka.topic("other")
-    assert kafka.universe.run(post()) == lookups
+    kit.topic("other")
+    assert kit.universe.run(post()) == lookups
