@@ -333,8 +333,9 @@ def test_a_missing_coordinator_gives_no_verdict(clusters):
 
 
 def test_a_dead_broker_is_not_up_without_a_controller(clusters):
-    rows = json.loads(clusters(NO_CONTROLLER).run("brokers --json").out)
-    assert [row["state"] for row in rows] == ["up", "unknown", "down"]
+    done = clusters(NO_CONTROLLER).run("brokers --json")
+    assert [row["state"] for row in json.loads(done.out)] == ["up", "unknown", "down"]
+    assert gap_output.NO_CONTROLLER in done.err
 
 
 @pytest.mark.parametrize("error", [WrongCluster, HandshakeFailed, LoginFailed, ProtocolError])
@@ -463,10 +464,10 @@ def test_the_console_consumer_reads_a_partition_when_it_returns(options, count):
 def test_the_console_consumer_reads_past_a_dead_leader_and_a_missing_one(group):
     with outage(HEALTHY) as cluster:
         cluster.cluster.nodes[3].kill()
-        for _ in ("the broker is still the leader", "it has been fenced"):
+        for limit_s in (8, 0.5):  # the broker is still the leader, and then it has been fenced
             options = f"{group} --consumer-property enable.auto.commit=false --from-beginning --max-messages 10"
             done = cluster.run(f"kafka-console-consumer --topic notes {options}")
-            assert (done.code, done.out.split(), done.seconds < 8) == (0, ["x"] * 10, True)
+            assert (done.code, done.out.split(), done.seconds < limit_s) == (0, ["x"] * 10, True)
             assert "notes-1" in done.err
             cluster.universe.run(asyncio.sleep(15))
 
