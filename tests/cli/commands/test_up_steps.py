@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import json
 import logging
 import os
 import shutil
@@ -202,6 +203,16 @@ def test_the_registry_takes_from_its_variable_only_what_the_option_leaves_open(u
     arguments, options = up.calls.RegistryProcess.call_args
     assert (*arguments[:2], options["has_tls"]) == (host, port, listeners.startswith("https"))
     assert ("port 8081 is in use" in printed) == (port is None)  # the fake registry has another port
+
+
+@pytest.mark.parametrize("has_schemas", [False, True])
+@pytest.mark.parametrize("option", ["", "--registry 7100"])
+def test_a_seed_adds_a_registry_only_for_its_schemas_and_keeps_a_given_address(up, has_schemas, option):
+    schemas = {"a-value": {"schema": {"type": "string"}}} if has_schemas else {}
+    Path("seed.json").write_text(json.dumps({"topics": ["a"], "schemas": schemas}))
+    succeed(up, f"{ONE} --seed seed.json {option}")
+    ports = [call.args[1] for call in up.calls.RegistryProcess.call_args_list]
+    assert ports == ([7100] if option else [None] * has_schemas)
 
 
 @pytest.mark.parametrize(("options", "ready_file"), [("", None), ("--ready-file ready --own-foreground", "ready")])

@@ -135,6 +135,22 @@ def test_the_command_changes_the_directory_only_for_a_relative_path(up, variable
     assert (f"`(cd {shlex.quote(os.getcwd())} && " in advice_for(up)) == needs_directory
 
 
+@pytest.mark.parametrize(
+    ("options", "variables", "port"),
+    [
+        ("", {}, None),
+        ("--control-port 0", {}, 0),
+        ("--control-port 7400", {}, 7400),
+        ("--profile test", {}, 0),
+        ("", {"KAFKA_BLUMFELD_CONTROL_PORT": "7400"}, None),
+    ],
+)
+def test_the_command_opens_the_control_port_as_the_start_did(up, options, variables, port):
+    first = start(up, f"--data data --port 7001 {options}", variables)
+    assert up.record.start.control_port == port
+    assert follow(up, advice_for(up)) == first
+
+
 def test_a_control_port_from_set_is_named_because_the_directory_does_not_keep_it(up):
     start(up, "--data data --port 7001 --set blumfeld.control.port=7400")
     assert advice_for(up).endswith(": --set blumfeld.control.port.")

@@ -124,6 +124,11 @@ def test_a_start_without_a_majority_of_the_voters_returns_at_once(cluster, third
     assert (cluster.of(DOWN, DOWN, third).start_through_port(1, STARTING), cluster.now_s) == (([], []), 0)
 
 
+@pytest.mark.parametrize("other", [COPYING, Membership(ALL, is_voter=False, awaits_vote=True)])
+def test_a_child_that_was_never_restarted_is_neither_awaited_nor_listed_as_catching_up(cluster, other):
+    assert (cluster.of(DOWN, VOTER, other).start_through_port(1, VOTER), cluster.now_s) == (([], ALL), 0)
+
+
 def test_a_new_process_inherits_neither_the_report_nor_the_time_limit_of_the_last(cluster):
     view = cluster.of(DOWN, VOTER, VOTER).rejoins
     cluster.start_through_port(1, COPYING)
