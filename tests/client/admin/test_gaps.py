@@ -5,7 +5,7 @@ from itertools import combinations, product
 
 import pytest
 
-from blumfeld.client.admin.gaps import Gaps
+from blumfeld.client.admin.gaps import MAX_NAMED, Gaps
 from blumfeld.client.admin.group_report import GroupReport
 from blumfeld.client.admin.share_groups import Position
 from blumfeld.client.cluster import MAX_RETRY_S
@@ -21,6 +21,7 @@ from blumfeld.client.errors import (
 from blumfeld.client.groups import Groups
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.list_groups import ListGroupsRequest
+from blumfeld.protocol.primitives import NO_LEADER
 from blumfeld.testing.simulation import simulated
 from tests.helpers.simulated_kafka import simulated_kafka
 
@@ -117,6 +118,18 @@ def test_only_the_partitions_with_a_retriable_error_are_asked_again(kit):
     results = kit.universe.run(Gaps(kit._cluster, RETRY_S).ask_leaders("the offsets", wanted, ask))
     assert results == dict(zip(wanted, [DENIED, 7, 8, DENIED], strict=False))
     assert asked == [[0, 1, 2, 3], [2, 3], [2]]
+
+
+def test_unanswered_partitions_are_grouped_by_cause_and_none_is_left_out(kit):
+    gaps = Gaps(kit._cluster)
+    gaps.note_unanswered("the end", {("a", 1): NO_LEADER, ("b", 0): 0, ("a", 0): NO_LEADER})
+    gaps.note_unanswered("the end", {("c", index): 2 for index in range(MAX_NAMED + 3)})
+    named = ", ".join(f"c-{index}" for index in range(MAX_NAMED))
+    assert gaps.lines() == [
+        "Cannot read the end of a-0, a-1: there is no leader.",
+        "Cannot read the end of b-0: broker 0 did not answer.",
+        f"Cannot read the end of {named} and 3 more: broker 2 did not answer.",
+    ]
 
 
 @simulated(brokers=3)
