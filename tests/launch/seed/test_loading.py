@@ -29,18 +29,18 @@ BAD_RECORDS = {
 
 
 @pytest.fixture
-def kafka():
-    with simulated_kafka() as kafka:
-        yield kafka
+def kit():
+    with simulated_kafka() as kit:
+        yield kit
 
 
-def load(kafka, topics, *, refresh_timestamps=False, **options):
+def load(kit, topics, *, refresh_timestamps=False, **options):
     seed = read_seed({"topics": topics, "refresh_timestamps": refresh_timestamps})
-    return kafka.universe.run(apply_seed(kafka._cluster, seed, **options))
+    return kit.universe.run(apply_seed(kit._cluster, seed, **options))
 
 
-def record_counts(kafka):
-    return {name: sum(kafka.offsets(name).values()) for name in kafka.topics()}
+def record_counts(kit):
+    return {name: sum(kit.offsets(name).values()) for name in kit.topics()}
 
 
 @pytest.mark.parametrize("has_size", [True, False], ids=["file", "pipe"])
@@ -55,17 +55,17 @@ def test_a_seed_may_be_as_large_as_the_limit(tmp_path, monkeypatch, has_size):
         read_seed(file)
 
 
-def test_the_progress_names_what_each_request_is_for(kafka):
-    kafka.topic("old")
+def test_the_progress_names_what_each_request_is_for(kit):
+    kit.topic("old")
     seed, steps = read_seed({"topics": {"old": {"records": ["a"]}, "new": {"records": ["a", "b"]}}}), []
-    any_broker = kafka._cluster.any_broker
+    any_broker = kit._cluster.any_broker
 
     def send(request):
         steps.append(f"{type(request).__name__}: {seed.progress.describe()}")
         return any_broker(request)
 
-    kafka._cluster.any_broker = send
-    assert kafka.universe.run(apply_seed(kafka._cluster, seed)) == ["new"]
+    kit._cluster.any_broker = send
+    assert kit.universe.run(apply_seed(kit._cluster, seed)) == ["new"]
     assert [step for step, _ in groupby(steps)][:4] == [
         "MetadataRequest: loading the seed (0 of 2 topics)",
         "CreateTopicsRequest: loading the seed's topic new (0 of 2 records)",
@@ -74,31 +74,31 @@ def test_the_progress_names_what_each_request_is_for(kafka):
     ]
 
 
-def test_topics_without_records_share_their_requests(kafka, monkeypatch):
+def test_topics_without_records_share_their_requests(kit, monkeypatch):
     monkeypatch.setattr(loading, "BATCH_TOPICS", 10)
     topics = {f"t{number}": {"partitions": 2} for number in range(30)}
-    counts = count_requests(kafka._cluster)
-    assert load(kafka, topics) == list(topics)
+    counts = count_requests(kit._cluster)
+    assert load(kit, topics) == list(topics)
     assert counts == {"CreateTopics": 3 * 2, "Metadata": 1 + 3}
-    assert all(kafka.offsets(name) == {0: 0, 1: 0} for name in topics)
+    assert all(kit.offsets(name) == {0: 0, 1: 0} for name in topics)
 
 
-def test_every_creation_gives_the_controller_the_timeout_of_the_client(kafka):
-    any_broker, timeouts_ms = kafka._cluster.any_broker, []
+def test_every_creation_gives_the_controller_the_timeout_of_the_client(kit):
+    any_broker, timeouts_ms = kit._cluster.any_broker, []
 
     def send(request):
         if isinstance(request, CreateTopicsRequest):
             timeouts_ms.append(request.timeout_ms)
         return any_broker(request)
 
-    kafka._cluster.any_broker = send
-    load(kafka, {"a": {}, "b": {}, "c": GOOD})
-    assert timeouts_ms == [kafka._cluster.timeout_s * 1000] * 3
+    kit._cluster.any_broker = send
+    load(kit, {"a": {}, "b": {}, "c": GOOD})
+    assert timeouts_ms == [kit._cluster.timeout_s * 1000] * 3
 
 
 @pytest.mark.parametrize("is_topic_known", [False, True])
-def test_a_batch_waits_for_exactly_the_topics_that_lack_a_leader(kafka, is_topic_known):
-    metadata, asked = kafka._cluster.metadata, []
+def test_a_batch_waits_for_exactly_the_topics_that_lack_a_leader(kit, is_topic_known):
+    metadata, asked = kit._cluster.metadata, []
 
     async def delay_b(names=(), **options):
         response = await metadata(names or None, **options)
@@ -108,32 +108,32 @@ def test_a_batch_waits_for_exactly_the_topics_that_lack_a_leader(kafka, is_topic
                 (topic.partitions[1] if is_topic_known else topic).error_code = ErrorCode.LEADER_NOT_AVAILABLE
         return response
 
-    kafka._cluster.metadata = delay_b
-    load(kafka, {name: {"partitions": 2} for name in "abc"})
+    kit._cluster.metadata = delay_b
+    load(kit, {name: {"partitions": 2} for name in "abc"})
     assert asked[1:] == [["a", "b", "c"], ["b"], ["b"]]
 
 
-def test_a_topic_with_records_needs_one_request_of_each_kind_and_one_for_each_partition(kafka):
+def test_a_topic_with_records_needs_one_request_of_each_kind_and_one_for_each_partition(kit):
     records = [{"value": str(number), "partition": number % 2, "timestamp": 5} for number in range(4)]
     topics = {
         f"t{number}": {"partitions": 2, "config": {"retention.ms": -1 if number % 2 else 60_000}, "records": records}
         for number in range(4)
     }
-    counts = count_requests(kafka._cluster)
-    assert load(kafka, topics, refresh_timestamps=True) == list(topics)
+    counts = count_requests(kit._cluster)
+    assert load(kit, topics, refresh_timestamps=True) == list(topics)
     del counts["InitProducerId"]
     assert counts == {"CreateTopics": 4, "Metadata": 1 + 4, "DescribeConfigs": 4, "Produce": 4 * 2}
     for number, name in enumerate(topics):
-        stored = sorted(kafka.consume(name), key=lambda record: (record.partition, record.offset))
+        stored = sorted(kit.consume(name), key=lambda record: (record.partition, record.offset))
         assert [record.value for record in stored] == [b"0", b"2", b"1", b"3"]
         assert {record.timestamp == 5 for record in stored} == {number % 2 == 1}
 
 
 @pytest.mark.parametrize("is_first_request_missed", [False, True])
-def test_timestamps_are_refreshed_only_if_retention_would_soon_delete_them(kafka, monkeypatch, is_first_request_missed):
+def test_timestamps_are_refreshed_only_if_retention_would_soon_delete_them(kit, monkeypatch, is_first_request_missed):
     if is_first_request_missed:
         monkeypatch.setattr(Configs, "describe_many", AsyncMock(return_value={}))
-    now_ms, hour_ms = kafka._cluster.env.clock.time_ms(), 3_600_000
+    now_ms, hour_ms = kit._cluster.env.clock.time_ms(), 3_600_000
     timestamps = [now_ms - 1, now_ms - hour_ms]
     configs = {
         "short": {"retention.ms": 2 * hour_ms - 60_000},
@@ -144,8 +144,8 @@ def test_timestamps_are_refreshed_only_if_retention_would_soon_delete_them(kafka
     }
     records = [{"key": "k", "value": "v", "timestamp": each} for each in timestamps]
     topics = {name: {"config": config, "records": records} for name, config in configs.items()}
-    load(kafka, topics, refresh_timestamps=True)
-    kept = [name for name in topics if [record.timestamp for record in kafka.consume(name)] == timestamps]
+    load(kit, topics, refresh_timestamps=True)
+    kept = [name for name in topics if [record.timestamp for record in kit.consume(name)] == timestamps]
     assert kept == ["long", "unlimited", "compacted"]
 
 
@@ -162,9 +162,9 @@ def test_a_batch_has_limits(topics, sizes):
     assert [len(batch) for batch in loading._batches(read_seed({"topics": topics}).topics)] == sizes
 
 
-def test_a_kill_at_any_request_would_leave_at_most_one_topic_without_its_records(kafka):
+def test_a_kill_at_any_request_would_leave_at_most_one_topic_without_its_records(kit):
     topics = {f"t{number}": GOOD if number % 4 > 1 else {} for number in range(40)}
-    any_broker, broker = kafka._cluster.any_broker, kafka._cluster.broker
+    any_broker, broker = kit._cluster.any_broker, kit._cluster.broker
     lacking, counts = set(), []
 
     def create(request):
@@ -179,46 +179,46 @@ def test_a_kill_at_any_request_would_leave_at_most_one_topic_without_its_records
             lacking.remove(request.topic_data[0].name)
         return response
 
-    kafka._cluster.any_broker, kafka._cluster.broker = create, produce
-    load(kafka, topics)
+    kit._cluster.any_broker, kit._cluster.broker = create, produce
+    load(kit, topics)
     assert (max(counts), lacking) == (1, set())
 
 
 @pytest.mark.parametrize("undo_failure", [False, True])
 @pytest.mark.parametrize("others", [GOOD, {}], ids=["records", "no records"])
 @pytest.mark.parametrize("fault", [*BAD_SETTINGS, *BAD_RECORDS])
-def test_no_topic_is_created_after_the_first_bad_one(kafka, fault, others, undo_failure):
+def test_no_topic_is_created_after_the_first_bad_one(kit, fault, others, undo_failure):
     bad, message = (BAD_SETTINGS | BAD_RECORDS)[fault]
     earlier = {f"t{number}": others for number in range(12)}
     with pytest.raises((RequestFailed, ValueError), match=message):
-        load(kafka, earlier | {"c": bad, "d": others, "e": {"partitions": 0}}, undo_failure=undo_failure)
+        load(kit, earlier | {"c": bad, "d": others, "e": {"partitions": 0}}, undo_failure=undo_failure)
     kept = {"c": 0} if fault in BAD_RECORDS and not undo_failure else {}
-    assert record_counts(kafka) == dict.fromkeys(earlier, 2 if others else 0) | kept
+    assert record_counts(kit) == dict.fromkeys(earlier, 2 if others else 0) | kept
 
 
-def test_names_that_collide_are_rejected_within_one_seed(kafka):
+def test_names_that_collide_are_rejected_within_one_seed(kit):
     with pytest.raises(RequestFailed, match="creating topic a_b: INVALID_TOPIC"):
-        load(kafka, {"a.b": {}, "a_b": {}})
-    assert kafka.topics() == ["a.b"]
+        load(kit, {"a.b": {}, "a_b": {}})
+    assert kit.topics() == ["a.b"]
 
 
-def test_a_topic_that_another_client_creates_meanwhile_is_left_alone(kafka):
-    any_broker = kafka._cluster.any_broker
+def test_a_topic_that_another_client_creates_meanwhile_is_left_alone(kit):
+    any_broker = kit._cluster.any_broker
 
     async def create_first(request):
         if isinstance(request, CreateTopicsRequest) and len(request.topics) > 1 and not request.validate_only:
-            await kafka._cluster.create_topic("b")
+            await kit._cluster.create_topic("b")
         return await any_broker(request)
 
-    kafka._cluster.any_broker = create_first
+    kit._cluster.any_broker = create_first
     with pytest.raises(RequestFailed) as raised:
-        load(kafka, {"a": {}, "b": {}, "c": GOOD}, undo_failure=True)
+        load(kit, {"a": {}, "b": {}, "c": GOOD}, undo_failure=True)
     assert raised.value.code is ErrorCode.TOPIC_ALREADY_EXISTS
-    assert record_counts(kafka) == {"a": 0, "b": 0}
+    assert record_counts(kit) == {"a": 0, "b": 0}
 
 
-def test_an_existing_topic_is_refilled_and_not_created_again(kafka):
-    kafka.topic("b")
-    kafka.topic("d")
-    assert load(kafka, {"a": GOOD, "b": GOOD, "c": {}, "d": {}, "e": {}}, refill=["b", "d"]) == ["a", "c", "e"]
-    assert record_counts(kafka) == {"a": 2, "b": 2, "c": 0, "d": 0, "e": 0}
+def test_an_existing_topic_is_refilled_and_not_created_again(kit):
+    kit.topic("b")
+    kit.topic("d")
+    assert load(kit, {"a": GOOD, "b": GOOD, "c": {}, "d": {}, "e": {}}, refill=["b", "d"]) == ["a", "c", "e"]
+    assert record_counts(kit) == {"a": 2, "b": 2, "c": 0, "d": 0, "e": 0}
