@@ -83,6 +83,7 @@ SUBJECTS = {
         sources=("blumfeld/cli/**/*.py",),
         tests=(
             "tests/cli/**/test_*.py",
+            "tests/config/test_known_properties.py",
             "tests/env/platform/test_linux_output.py",
             "tests/launch/**/test_*.py",
             *READER_TESTS,

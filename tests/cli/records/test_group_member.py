@@ -20,7 +20,7 @@ CAUSES = {"rebalance": "it has rebalanced", "reader": "left a record unfinished"
 
 @pytest.fixture
 def member(monkeypatch):
-    monkeypatch.setattr(group_member, "RETRY_S", 0)
+    monkeypatch.setattr(group_member, "asyncio", SimpleNamespace(sleep=AsyncMock()))
     monkeypatch.setattr(GroupConsumer, "poll", AsyncMock(return_value=[]))
     return PrintingMember(Mock(), "printers", ["orders"], SimpleNamespace(written=0, give_way=None))
 
@@ -72,6 +72,7 @@ async def test_a_commit_is_repeated_only_through_an_outage_that_it_should_outlas
     member.commit = AsyncMock(side_effect=[error, error, None])
     if is_retriable and outlasts_outage:
         assert (await member.commit_written(outlasts_outage=True), member.commit.await_count) == (True, 3)
+        assert group_member.asyncio.sleep.await_count == 2
     else:
         with pytest.raises(type(error)):
             await member.commit_written(outlasts_outage=outlasts_outage)
