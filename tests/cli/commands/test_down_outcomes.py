@@ -26,18 +26,27 @@ class Clusters:
     """The clusters `first`, with two nodes, and `second`, with one. `errors` has what their stops raise."""
 
     def __init__(self, home, patch):
-        self.machine, self.stops, self.errors = Machine(home, patch), [], {}
+        self.machine, self.stops, self.errors, self.warnings = Machine(home, patch), [], {}, []
         self.first = self.machine.save(self.machine.supervisor(f"first {home.resolve()}/first", {1: 7001, 2: 7002}))
         self.second = self.machine.save(self.machine.node(f"second {home.resolve()}/second", ports={1: 7011}))
-        patch.setattr(stopping, "stop_cluster", self._stop)
-        patch.setattr(stopping, "stop_node", self._stop)
+        patch.setattr(stopping, "stop_cluster", self._stop_cluster)
+        patch.setattr(stopping, "stop_node", self._stop_node)
         patch.setattr(selection, "is_in_use", lambda host, port: port == 7099)
         patch.setattr(selection, "port_owner", lambda port: "nginx")
         patch.setenv("KAFKA_BOOTSTRAP_SERVERS", "127.0.0.1:7001")
         patch.delenv("BLUMFELD_BOOTSTRAP", raising=False)
         patch.chdir(home)
 
-    def _stop(self, cluster, node_id=None, *, kill, warn=None):
+    def _stop_cluster(self, cluster, *, kill, warn):
+        for text in self.warnings:
+            warn(text)
+        return self._stop(cluster, None, kill)
+
+    def _stop_node(self, cluster, node_id, *, kill):
+        assert node_id is not None
+        return self._stop(cluster, node_id, kill)
+
+    def _stop(self, cluster, node_id, kill):
         name = cluster.records[0].cluster_id
         self.stops.append((name, node_id, kill))
         if name in self.errors:
@@ -88,6 +97,13 @@ def test_down_all_tries_each_cluster_and_reports_each_failure(clusters, first, s
     assert (result.exit_code, len(result.stdout.splitlines())) == (int(bool(clusters.errors)), 2 - len(clusters.errors))
     for port, error in (7002, first), (7011, second):
         assert f"{port}: {error}" in result.stderr if error else f"{port}: Killed" in result.stdout
+
+
+@pytest.mark.parametrize(("options", "count"), [("", 1), ("--all", 2)])
+def test_down_prints_the_warning_of_each_stopped_cluster_and_succeeds(clusters, options, count):
+    clusters.warnings = ["a node may have been killed"]
+    result = run(f"down {options}")
+    assert (result.exit_code, result.stderr) == (0, "Warning: a node may have been killed\n" * count)
 
 
 @pytest.mark.parametrize("options", ["", "--all"])

@@ -8,9 +8,12 @@ import logging
 import os
 import shutil
 from pathlib import Path
+from unittest.mock import Mock
 
+import click
 import pytest
 
+from blumfeld.cli.servers import up_security
 from blumfeld.launch.node_process.main import PRELOAD_VARIABLE, REGISTRATION_TIMEOUT
 from blumfeld.launch.processes.broker import StartFailed
 from blumfeld.launch.processes.registry_environment import URL_PROPERTY
@@ -402,3 +405,15 @@ def test_every_broker_port_leads_to_the_security_files_while_the_cluster_runs(up
     up.while_running = lambda: found.update(registered())
     succeed(up, f"{line} --user ann:secret")
     assert (found, registered()) == (dict.fromkeys(ports, up.record.security_directory), {})
+
+
+@pytest.mark.parametrize(
+    ("has_terminal", "exit_code", "message"), [(True, 1, "Aborted"), (False, 2, "needs a password")]
+)
+def test_an_unanswered_password_prompt_is_an_error_only_without_a_terminal(
+    up, monkeypatch, has_terminal, exit_code, message
+):
+    monkeypatch.setattr(click, "prompt", Mock(side_effect=click.Abort))
+    monkeypatch.setattr(up_security, "sys", Mock(stdin=Mock(isatty=lambda: has_terminal)))
+    result = up(f"{ONE} --user ann")
+    assert (result.exit_code, message in result.stderr, up.records) == (exit_code, True, None), result.output

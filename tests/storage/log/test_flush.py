@@ -99,6 +99,22 @@ def test_partial_flush_syncs_only_the_segments_with_records_below_its_offset(up_
     assert [name for name in synced if name.endswith(".log")] == [f"{each:020}.log" for each in starts if each < up_to]
 
 
+@pytest.mark.parametrize("history", ["appended", "truncated", "truncated and flushed"])
+def test_a_roll_waits_for_a_sync_of_the_data_only_after_an_unsynced_truncation(history: str, monkeypatch) -> None:
+    bench, synced = faulty(0), []
+    bench.fill(3)
+    first = f"{bench.log.directory}/{0:020}.log"
+    if "truncated" in history:
+        bench.log.truncate_to(2)
+    if "flushed" in history:
+        bench.log.flush()
+    monkeypatch.setattr(FaultyFile, "sync", lambda file: synced.append(file.path))
+    for _ in range(2):
+        bench.log.roll()
+        bench.append()
+    assert [path for path in synced if path.endswith(".log")] == ([first] if history == "truncated" else [])
+
+
 def test_flushing_twice_syncs_once(bench: LogHarness) -> None:
     bench.fill(3)
     assert bench.log.flush() == 3
