@@ -295,6 +295,18 @@ def test_nodes_that_were_started_one_by_one_keep_their_own_commands(up):
     assert all(f"`KAFKA_BROKER_RACK=rack-{n} blumfeld up -d --node {n}`" in text for n in (1, 2)), text
 
 
+@pytest.mark.parametrize("older_nodes", [(), (1,), (2,), (1, 2)])
+def test_nodes_that_were_started_one_by_one_share_a_command_only_if_none_has_a_recorded_start(up, older_nodes):
+    (up.machine.home / PLAN_FILE).touch()
+    records = []
+    for node_id in 1, 2:
+        own = None if node_id in older_nodes else Start(["--node", str(node_id)], {})
+        records.append(up.machine.node(f"id {up.machine.home}", node_id, ports={1: 7001, 2: 7002}, start=own))
+        up.machine.kill(records[-1].process)
+    subjects = [line.partition(" again")[0] for line in advise_cluster_restart(LocalCluster.of(records))]
+    assert subjects == (["Start the cluster"] if len(older_nodes) == 2 else ["Start node 1", "Start node 2"])
+
+
 def test_the_advice_for_an_older_record_says_what_the_command_may_lack(up):
     dead_cluster(up, None)
     text = with_local_clusters("GENERAL", "127.0.0.1:7001")

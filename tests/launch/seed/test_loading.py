@@ -74,6 +74,20 @@ def test_the_progress_names_what_each_request_is_for(kit):
     ]
 
 
+def test_the_progress_names_the_first_topic_of_each_batch(kit, monkeypatch):
+    monkeypatch.setattr(loading, "BATCH_TOPICS", 2)
+    seed, steps, any_broker = read_seed({"topics": ["a", "b", "c", "d"]}), [], kit._cluster.any_broker
+
+    def send(request):
+        if isinstance(request, CreateTopicsRequest):
+            steps.append(seed.progress.describe().partition(" (")[0])
+        return any_broker(request)
+
+    kit._cluster.any_broker = send
+    kit.universe.run(apply_seed(kit._cluster, seed))
+    assert steps == [f"loading the seed's topic {name}" for name in "aacc"]
+
+
 def test_topics_without_records_share_their_requests(kit, monkeypatch):
     monkeypatch.setattr(loading, "BATCH_TOPICS", 10)
     topics = {f"t{number}": {"partitions": 2} for number in range(30)}
