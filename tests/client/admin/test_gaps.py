@@ -18,15 +18,16 @@ from blumfeld.client.errors import (
     UnsupportedByPeer,
     WrongCluster,
 )
-from blumfeld.client.groups import Groups
+from blumfeld.client.groups import Fetched, Groups, Members
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.list_groups import ListGroupsRequest
+from blumfeld.protocol.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from blumfeld.protocol.primitives import NO_LEADER
 from blumfeld.testing.simulation import simulated
 from tests.helpers.simulated_kafka import simulated_kafka
 
 RETRY_S = 5
 LOADING = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+MEMBERS = Members("Stable", {"member": True})
 DENIED = RequestFailed(ErrorCode.TOPIC_AUTHORIZATION_FAILED, "the lookup")
 
 
@@ -132,6 +133,23 @@ def test_unanswered_partitions_are_grouped_by_cause_and_none_is_left_out(kit):
     ]
 
 
+@pytest.mark.parametrize("awaits_election", [False, True])
+@pytest.mark.parametrize("code", [ErrorCode.LEADER_NOT_AVAILABLE, ErrorCode.KAFKA_STORAGE_ERROR])
+def test_a_partition_without_a_value_has_a_gap_with_its_cause(kit, code, awaits_election):
+    async def ask(leader, led):
+        return {key: RequestFailed(code, "the lookup") if key.partition else 7 for key in led}
+
+    gaps, name, is_offline = Gaps(kit._cluster, 0), f"{code}-{awaits_election}", code == ErrorCode.LEADER_NOT_AVAILABLE
+    kit.topic(name, partitions=2)
+    values = kit.universe.run(
+        gaps.from_leaders("the end", [(name, 0), (name, 1)], ask, awaits_election=awaits_election)
+    )
+    assert (values, gaps.has_failed) == ({(name, 0): 7, (name, 1): None}, awaits_election or not is_offline)
+    (line,) = gaps.lines()
+    assert f"{name}-1" in line
+    assert ("there is no leader" if is_offline else code.name) in line
+
+
 @simulated(brokers=3)
 async def test_a_broker_that_refuses_connections_is_tried_again_only_during_the_retries(world):
     async def answering(gaps):
@@ -163,6 +181,27 @@ def test_groups_are_complete_only_if_every_listing_was(kit, monkeypatch, listing
                 patch.setattr(Groups, "listed_by", loading)
             kit.universe.run(listing(report))
     assert report.is_complete == all(responses) == (not gaps.lines())
+
+
+@pytest.mark.parametrize(
+    ("codes", "expected"),
+    [
+        ([LOADING, ErrorCode.NOT_COORDINATOR], [MEMBERS]),
+        ([LOADING] * 100, []),
+        ([ErrorCode.GROUP_AUTHORIZATION_FAILED] * 100, [ErrorCode.GROUP_AUTHORIZATION_FAILED]),
+    ],
+    ids=["brief outage", "long outage", "denied"],
+)
+def test_a_group_that_cannot_be_described_in_an_outage_is_never_reported_without_members(
+    kit, monkeypatch, codes, expected
+):
+    async def fetch(*_):
+        return [Fetched(ListGroupsResponse.Group(group_id="shop"), next(answers, MEMBERS), {})]
+
+    answers, report = iter(codes), GroupReport(Gaps(kit._cluster, RETRY_S))
+    monkeypatch.setattr(Groups, "fetch", fetch)
+    found = [group.members for groups in kit.universe.run(report.fetched()).values() for group in groups]
+    assert (found, report.is_complete) == (expected, bool(expected))
 
 
 @pytest.mark.parametrize("lacks_coordinator", [False, True])

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consumer.consumer import Consumed, Consumer, FetchResult
+from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer, FetchResult
 from blumfeld.client.consumer.fetcher import Fetcher
 from blumfeld.client.consumer.position import Cause, Position, reconcile_all
 from blumfeld.client.consumer.reader import Reader
@@ -214,6 +214,20 @@ async def test_a_reader_skips_a_leader_only_on_request_and_in_an_outage(error, i
             with pytest.raises(type(error)):
                 await read(1)
             assert offsets == {"t": {0: START, 1: START}}
+
+
+async def test_a_reader_looks_up_only_the_symbolic_offsets_and_each_when_it_has_a_leader():
+    async def offsets_now(topic, partitions, time):
+        return dict.fromkeys(partitions, {EARLIEST: START, LATEST: 30}[time])
+
+    cluster, offsets = Cluster(1, 1, 1, 1, -1), dict(enumerate((0, 1, EARLIEST, LATEST, LATEST)))
+    cluster.retry_timeout_s = lambda _: 60
+    consumer = SimpleNamespace(offsets_now=offsets_now)
+    reader = Reader(cluster, consumer, {"t": offsets}, on_jump=cluster.on_jump, skips_offline=True)
+    for last_leader, last_offset in ((-1, LATEST), (2, 30)):
+        cluster.leaders[-1] = last_leader
+        await reader.check_positions()
+        assert offsets == dict(enumerate((0, 1, START, 30, last_offset)))
 
 
 def test_a_fetcher_leaves_a_vanished_partition_to_the_rebalance(monkeypatch):
