@@ -8,6 +8,7 @@ import pytest
 from blumfeld.client.admin.gaps import MAX_NAMED, Gaps
 from blumfeld.client.admin.group_report import GroupReport
 from blumfeld.client.admin.share_groups import Position
+from blumfeld.client.admin.transaction_report import TransactionReport
 from blumfeld.client.cluster import MAX_RETRY_S
 from blumfeld.client.errors import (
     HandshakeFailed,
@@ -23,6 +24,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from blumfeld.protocol.primitives import NO_LEADER
 from blumfeld.testing.simulation import simulated
+from tests.helpers.sent_requests import count_requests
 from tests.helpers.simulated_kafka import simulated_kafka
 
 RETRY_S = 5
@@ -148,6 +150,14 @@ def test_a_partition_without_a_value_has_a_gap_with_its_cause(kit, code, awaits_
     (line,) = gaps.lines()
     assert f"{name}-1" in line
     assert ("there is no leader" if is_offline else code.name) in line
+
+
+def test_a_lookup_of_nothing_sends_no_request_and_so_cannot_leave_a_gap(kit):
+    gaps = Gaps(kit._cluster)
+    report, counts = TransactionReport(gaps), count_requests(gaps.cluster)
+    assert kit.universe.run(report.producers([])) == []
+    assert kit.universe.run(report.transactional_ids([])) == {}
+    assert counts == {}
 
 
 @simulated(brokers=3)
