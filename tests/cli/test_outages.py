@@ -20,6 +20,7 @@ from blumfeld.cli.common.gap_output import print_gaps
 from blumfeld.cli.common.session import explain_client_error
 from blumfeld.cli.kafka_tools import TOOLS, console_consumer
 from blumfeld.cli.main import COMMANDS
+from blumfeld.client.admin.configs import Configs
 from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.admin.share_groups import Position
 from blumfeld.client.admin.transactions import Transactions
@@ -307,6 +308,26 @@ def test_the_lag_of_a_share_group_is_unknown_only_with_a_gap(clusters, monkeypat
 def test_only_a_share_group_is_shown_with_a_dead_letter_queue(clusters, monkeypatch, group, queue, heading):
     monkeypatch.setattr(group_details, "visible_queue_topic", AsyncMock(return_value=queue))
     assert clusters(DELETED_TOPIC).run(f"groups {group}", terminal=True).out.splitlines()[0] == heading
+
+
+@pytest.mark.parametrize(("option", "code"), [("", 1), ("--state", 0), ("--members", 0)])
+def test_only_the_table_of_offsets_depends_on_the_offsets(clusters, monkeypatch, option, code):
+    denied = RequestFailed(ErrorCode.TOPIC_AUTHORIZATION_FAILED, "topic notes")
+    monkeypatch.setattr(Groups, "committed", AsyncMock(side_effect=denied))
+    assert clusters(DELETED_TOPIC).run(f"kafka-consumer-groups --describe --group reader {option}").code == code
+
+
+def test_kafka_configs_omits_only_the_resource_that_it_cannot_read(clusters, monkeypatch):
+    cluster, describe = clusters(DELETED_TOPIC), Configs.describe
+
+    async def fail_for_broker_2(configs, kind, name):
+        if name == "2":
+            raise RequestFailed(ErrorCode.REQUEST_TIMED_OUT, "describing configs")
+        return await describe(configs, kind, name)
+
+    monkeypatch.setattr(Configs, "describe", fail_for_broker_2)
+    done = cluster.run("kafka-configs --describe --entity-type brokers")
+    assert (done.code, re.findall(r"for broker (\d)", done.out), "broker 2" in done.err) == (1, ["1", "3"], True)
 
 
 @pytest.mark.parametrize("has_failed", [False, True])

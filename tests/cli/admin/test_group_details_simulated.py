@@ -11,6 +11,8 @@ import pytest
 from blumfeld.cli.admin import group_details
 from blumfeld.client.admin.group_offsets import GroupOffsets, OffsetReset
 from blumfeld.client.admin.lag import PartitionLag
+from blumfeld.client.consumer.consumer import EARLIEST
+from blumfeld.client.consumer.group_consumer import GroupConsumer
 from tests.cli.simulated_records import simulated_commands
 
 
@@ -55,6 +57,18 @@ def test_a_partition_without_a_commit_gets_a_row_only_on_a_terminal_or_with_verb
     verbose, on_terminal = cli.run("groups", topic, "--verbose"), cli.run("groups", topic, terminal=True)
     assert (rows_of(verbose, topic), verbose.err) == (rows, "")
     assert (rows_of(on_terminal, topic), on_terminal.err) == ([["Empty"], *([*row, "-"] for row in rows)], "")
+
+
+def test_the_backlog_of_a_group_that_has_never_committed_is_that_of_its_assignment(cli):
+    topic, run = cli.topic("a", "bc"), cli.kafka.universe.run
+    member = GroupConsumer(cli.client, topic, [topic], reset=EARLIEST)
+    try:
+        assert run(member.poll(timeout_s=10))
+        (row,) = json.loads(cli.run("groups", "--topic", topic, "--verbose", "--json").out)
+        assert (row["members"], row["backlog"]) == (1, 3)
+        assert [row["backlog"] for row in json.loads(cli.run("groups", topic, "--verbose", "--json").out)] == [1, 2]
+    finally:
+        run(member.close())
 
 
 def test_a_selection_of_topics_limits_the_groups_and_their_totals(cli):

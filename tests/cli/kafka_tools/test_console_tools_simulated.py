@@ -52,6 +52,15 @@ def test_a_group_commits_the_records_that_the_summary_counts(cli, arguments, out
     assert f"Processed a total of {committed} messages" in result.err
 
 
+@pytest.mark.parametrize("limit", [1, 99, 100, 101, 150, 250])
+def test_the_limit_holds_across_writes(cli, limit):
+    values = [str(number) for number in range(250)]
+    selection = ("--bootstrap-server", cli.kafka.bootstrap_servers, "--topic", cli.topic(values))
+    result = cli.run("kafka-console-consumer", *selection, "--from-beginning", "--max-messages", str(limit))
+    assert (result.code, result.out.split()) == (0, values[:limit])
+    assert f"Processed a total of {limit} messages" in result.err
+
+
 @pytest.mark.parametrize("signals", [1, 2])
 def test_the_first_sigterm_commits_and_the_second_ends_the_process(cli, monkeypatch, signals):
     topic, raised, original = cli.topic("abc"), [], signal.getsignal(signal.SIGTERM)
