@@ -46,6 +46,12 @@ def test_the_config_command_refuses_them_without_calling_them_unknown(name):
     assert f"{name} can be set, but" in result.output
 
 
+@pytest.mark.parametrize(("name", "hint"), [("num.partition", "did you mean num.partitions?"), ("zzz", "--list")])
+def test_the_config_command_calls_any_other_name_unknown(name, hint):
+    result = CliRunner().invoke(config_command, [name], catch_exceptions=False)
+    assert (result.exit_code, f"Unknown property {name}" in result.output, hint in result.output) == (1, True, True)
+
+
 @pytest.mark.parametrize(
     ("owner", "names", "listed"),
     [
