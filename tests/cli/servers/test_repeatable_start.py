@@ -104,6 +104,14 @@ def test_the_advised_command_starts_the_same_nodes_and_services(up, line, variab
     assert (up.record.start.ready_file, up.record.start.options) == (before.start.ready_file, before.start.options)
 
 
+@pytest.mark.parametrize(("option", "repeated"), [("", []), ("--port 0", []), ("--port 7001", ["--port", "7001"])])
+def test_one_node_with_its_own_listeners_repeats_only_a_fixed_first_port(up, option, repeated):
+    start(up, "--data data --brokers 2 --port 7001", LISTENERS)
+    first = start(up, f"--data data --node 2 {option}", LISTENERS)
+    assert up.record.start.options == ["--data", os.path.realpath("data"), "--node", "2", *repeated]
+    assert follow(up, advice_for(up, 2)) == first
+
+
 def test_the_command_has_absolute_paths_and_only_what_the_directory_does_not_keep(up):
     start(up, "--data data --port 7001")
     options = "--data data --brokers 2 --grow --unset a --no-config --restart --registry 0"

@@ -16,7 +16,7 @@ from blumfeld.cluster.raft.core.messages import (
     VoteRequest,
 )
 from blumfeld.cluster.raft.core.roles import Candidate, Follower, Leader, Prospective, Resigned, Unattached
-from blumfeld.cluster.raft.core.voter_changes import voters_for_upgrade
+from blumfeld.cluster.raft.core.voter_changes import on_caught_up, voters_for_upgrade
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.protocol.errors import ErrorCode
@@ -253,6 +253,23 @@ def test_voter_with_a_new_disk_replaces_its_old_entry(quorum: Quorum, how: str) 
     assert third.core.is_voter
     assert all(node.core.log.voters.get(3) == Voter(third.key, (endpoint_of(3),)) for node in quorum)
     assert leader.core.log.voters_offset < leader.core.high_watermark
+
+
+@pytest.mark.parametrize("is_committed", [False, True])
+@pytest.mark.parametrize("is_replacing", [False, True])
+def test_only_a_replacement_hastens_its_next_request_and_only_after_the_last_change_is_committed(
+    quorum: Quorum, is_replacing: bool, is_committed: bool
+) -> None:
+    """The leader would reject the request while a change is pending."""
+    leader, _, third = quorum.of(3, replaces_lost_voter=True).with_leader(1)
+    leader.receive(remove(3))
+    quorum.settle(600)
+    core, role = third.core, third.core.role
+    assert isinstance(role, Follower)
+    core.is_replacing, core.high_watermark = is_replacing, core.log.voters_offset + is_committed
+    role.update_deadline = periodic_check = core.now + 1000
+    on_caught_up(core, role)
+    assert role.update_deadline == (core.now if is_replacing and is_committed else periodic_check)
 
 
 def test_replacement_of_a_lost_voter_does_not_undo_a_later_removal(quorum: Quorum) -> None:

@@ -346,6 +346,19 @@ def test_a_restart_is_published_at_once_but_is_over_only_for_a_full_member_or_af
     assert progress() == (True, "")
 
 
+def test_each_restart_of_an_empty_node_has_its_own_report_and_time_limit(machine):
+    cluster = Cluster(machine, 3)
+    for _ in range(2):
+        cluster.first.exit(3)
+        cluster.request(START_REQUEST, 1)
+        assert Membership.read(cluster.first.ready_file) is None
+        Membership([1, 2, 3], partitions_to_copy=4).write(cluster.first.ready_file)
+        cluster.first.poll_ready()
+        assert (cluster.watch(), cluster.recorder.record.nodes[0].is_ready) == (True, False)
+        machine.now_s += rejoins.REJOIN_TIMEOUT_S
+        assert (cluster.watch(), cluster.recorder.record.nodes[0].is_ready) == (True, True)
+
+
 def test_a_node_with_data_lacks_nothing_while_it_restarts(machine):
     cluster = Cluster(machine, data=str(machine.home / "data"))
     cluster.first.exit(3)

@@ -151,6 +151,7 @@ def test_timestamps_are_refreshed_only_if_retention_would_soon_delete_them(kit, 
     timestamps = [now_ms - 1, now_ms - hour_ms]
     configs = {
         "short": {"retention.ms": 2 * hour_ms - 60_000},
+        "zero": {"retention.ms": 0},
         "long": {"retention.ms": 2 * hour_ms + 60_000},
         "unlimited": {"retention.ms": -1},
         "compacted": {"retention.ms": hour_ms, "cleanup.policy": "compact"},
@@ -169,8 +170,9 @@ def test_timestamps_are_refreshed_only_if_retention_would_soon_delete_them(kit, 
         ({f"t{number}": {} for number in range(101)}, [100, 1]),
         ({"a": {"partitions": 999}, "b": {}, "c": {}, "d": {"partitions": 1001}, "e": {}}, [2, 1, 1, 1]),
         ({"a": {}, "b": {}, "c": GOOD, "d": GOOD, "e": {}, "f": {}}, [2, 1, 1, 2]),
+        ({"a": {}, "b": GOOD, "c": {"partitions": 999}, "d": {}, "e": {}}, [1, 1, 2, 1]),
     ],
-    ids=["topics", "partitions", "records"],
+    ids=["topics", "partitions", "records", "partitions after records"],
 )
 def test_a_batch_has_limits(topics, sizes):
     assert [len(batch) for batch in loading._batches(read_seed({"topics": topics}).topics)] == sizes
