@@ -2,12 +2,14 @@
 
 import asyncio
 from itertools import combinations, product
+from types import SimpleNamespace
 
 import pytest
 
 from blumfeld.client.admin.gaps import MAX_NAMED, Gaps
 from blumfeld.client.admin.group_report import GroupReport
 from blumfeld.client.admin.share_groups import Position
+from blumfeld.client.admin.topology import TopicPartition
 from blumfeld.client.admin.transaction_report import TransactionReport
 from blumfeld.client.cluster import MAX_RETRY_S
 from blumfeld.client.errors import (
@@ -158,6 +160,38 @@ def test_a_lookup_of_nothing_sends_no_request_and_so_cannot_leave_a_gap(kit):
     assert kit.universe.run(report.producers([])) == []
     assert kit.universe.run(report.transactional_ids([])) == {}
     assert counts == {}
+
+
+@pytest.mark.parametrize("awaits_election", [False, True])
+def test_an_election_is_awaited_only_on_request(kit, monkeypatch, awaits_election):
+    async def ask(leader, led):
+        return dict.fromkeys(led, 7)
+
+    def states(_):
+        return {TopicPartition("t", 0): SimpleNamespace(leader=NO_LEADER if kit.universe.now < elected_at else 1)}
+
+    gaps, elected_at = Gaps(kit._cluster, RETRY_S), kit.universe.now + 1
+    monkeypatch.setattr("blumfeld.client.admin.gaps.partition_states", states)
+    values = kit.universe.run(gaps.from_leaders("the end", [("t", 0)], ask, awaits_election=awaits_election))
+    assert (values, len(gaps.lines())) == (({("t", 0): 7}, 0) if awaits_election else ({("t", 0): None}, 1))
+
+
+@pytest.mark.parametrize("error", [DENIED, NoBroker("no broker could be reached")], ids=repr)
+def test_a_failed_lookup_of_the_brokers_is_not_an_empty_answer(kit, error):
+    gaps = Gaps(kit._cluster, 0)
+    gaps.cluster.metadata = lambda _: Lookup(kit, 60, error)()
+    with pytest.raises(type(error)):
+        kit.universe.run(gaps.from_brokers("groups", None))
+
+
+@pytest.mark.parametrize("code", [ErrorCode.NONE, LOADING, ErrorCode.COORDINATOR_NOT_AVAILABLE])
+def test_an_empty_listing_with_an_error_is_not_complete(kit, code):
+    async def broker(*_):
+        return ListGroupsResponse(error_code=code, groups=[])
+
+    gaps = Gaps(kit._cluster, 0)
+    gaps.cluster.broker, report = broker, GroupReport(gaps)
+    assert (kit.universe.run(report.listed()), report.is_complete) == ([], code == ErrorCode.NONE)
 
 
 @simulated(brokers=3)

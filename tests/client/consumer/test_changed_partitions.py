@@ -203,7 +203,8 @@ async def test_a_reader_skips_a_leader_only_on_request_and_in_an_outage(error, i
     cluster, offsets, down = Cluster(1, 2), {"t": {0: START, 1: START}}, set(failing)
     cluster.retry_timeout_s = partial(ClusterClient.retry_timeout_s, SimpleNamespace(timeout_s=60))
     consumer = SimpleNamespace(fetch_at=fetch_at)
-    reader = Reader(cluster, consumer, offsets, on_jump=cluster.on_jump, skips_offline=skips_offline)
+    options = {"skips_offline": True} if skips_offline else {}
+    reader = Reader(cluster, consumer, offsets, on_jump=cluster.on_jump, **options)
     async with aclosing(reader.batches()) as batches:
         if skips_offline and is_outage and len(failing) == 1:
             available, skipped = (1, 0) if failing == {1} else (0, 1)

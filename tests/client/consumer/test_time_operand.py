@@ -178,3 +178,14 @@ def test_equality_with_an_unknown_format_causes_a_warning_if_the_operand_is_a_ti
 @pytest.mark.parametrize("field", [".at", "key", "header.at"])
 def test_a_batch_with_another_spelling_of_a_timestamp_is_not_skipped(field):
     assert Filter(f"{field}=2026-03-01T10:00+01:00").may_match(b"2026-02-28T23:00:00-10")
+
+
+@pytest.mark.parametrize("value", [*LOCAL, *WITH_ZONE])
+@pytest.mark.parametrize("operator", ["=", ">"])
+def test_the_form_that_a_warning_suggests_is_compared_by_time(value, operator):
+    content = plain(value)
+    Filter(f'.at{operator}"2026-03-01 10:00 CET"').matches(content)
+    (warning,) = content.warnings
+    suggested, content = warning.partition("Use a form such as ")[2].rstrip("."), plain(value)
+    assert Filter(f".at={suggested}").matches(content) == ((LOCAL | WITH_ZONE)[value] == 1)
+    assert not content.warnings

@@ -191,15 +191,16 @@ def test_many_errors_hide_no_other_one(monkeypatch):
     ("room", "ignored", "kept"),
     [(0, "other", 5), (8, "other", 8), (8.9, "other", 8), (99, "other", 29), (99, "bill", 2)],
 )
-def test_memory_is_limited_by_count_and_size_and_is_free_again_after_a_test(monkeypatch, room, ignored, kept):
+@pytest.mark.parametrize("text", [ERROR, "ALERT: cannot bill"], ids=["certain", "doubtful"])
+def test_memory_is_limited_by_count_and_size_and_is_free_again_after_a_test(monkeypatch, text, room, ignored, kept):
     """`room` is the size limit in errors. The last of the 30 errors can still grow, so it is always held too."""
     monkeypatch.setattr(error_watch, "MAX_ACCEPTED", 2)
     monkeypatch.setattr(error_watch, "MAX_ERRORS", 5)
-    monkeypatch.setattr(error_watch, "MAX_CHARS", room * (len(ERROR) + error_watch._OVERHEAD_CHARS))
+    monkeypatch.setattr(error_watch, "MAX_CHARS", room * (len(text) + error_watch._OVERHEAD_CHARS))
     with fake_world() as world:
         program, held = world.run("orders", strict=True, ignore_errors=ignored)._program, []
         for _ in range(2):
-            outcome(world, *[ERROR] * 30, program.settle, lambda: held.append(len(program.errors._errors)))
+            outcome(world, *[text] * 30, program.settle, lambda: held.append(len(program.errors._errors)))
         assert held == [kept + 1] * 2
 
 
