@@ -124,3 +124,13 @@ def test_an_age_that_is_unknown_differs_from_none(capsys, lag, found, in_json, i
 
     assert json.loads(printed(as_json=True))[0]["oldest_unread_ms"] == in_json
     assert printed(as_json=False).endswith(f"\t{in_table}\n")
+
+
+@pytest.mark.parametrize(("name", "code", "text"), [("", 2, "GROUP is empty"), ("list", 0, "")])
+def test_an_empty_name_and_list_mean_a_group_only_if_it_exists(name, code, text):
+    with simulated_commands() as cli:
+        topic = cli.topic("abc")
+        before = cli.run("groups", name, "--json")
+        assert (before.code, text in before.err) == (code, True)
+        commit(cli, name, topic, 1)
+        assert [(row["topic"], row["lag"]) for row in json.loads(cli.run("groups", name, "--json").out)] == [(topic, 2)]
