@@ -173,6 +173,19 @@ def test_a_ready_file_whose_directory_was_removed_is_omitted(up):
     assert "--ready-file" not in advice_for(up)
 
 
+@pytest.mark.parametrize(
+    ("variables", "has_command"),
+    [
+        (RETENTION, True),
+        ({"KAFKA_SSL_KEY_PASSWORD": "s3cret"}, False),
+        ({"KAFKA_SSL_TRUSTSTORE_LOCATION": "node.properties"}, False),
+    ],
+)
+def test_a_supervisor_prints_a_restart_command_only_if_that_alone_repeats_the_start(up, variables, has_command):
+    start(up, "--data data --brokers 2 --port 7001", variables)
+    assert (up.calls.Supervisor.call_args.kwargs["restart_command"] is not None) == has_command
+
+
 def test_a_child_gets_the_variables_of_its_cluster_but_not_its_services(up):
     variables = RETENTION | {"BLUMFELD_CONSOLE_PASSWORD": "x"}
     start(up, "--data data --brokers 2 --port 7001 --console --control-port 7400 --ready-file ready.json", variables)

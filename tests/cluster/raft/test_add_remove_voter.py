@@ -281,7 +281,8 @@ def test_replacement_of_a_lost_voter_does_not_undo_a_later_removal(quorum: Quoru
     assert voter_ids_on(*quorum) == [[1, 2]] * 3
 
 
-def test_removed_voter_with_a_new_disk_stays_an_observer_however_slowly_it_catches_up(quorum: Quorum) -> None:
+@pytest.mark.parametrize("reported", [{}, {"high_watermark": -1}, {"high_watermark": 0}], ids=str)
+def test_removed_voter_with_a_new_disk_stays_an_observer_however_slowly_it_catches_up(quorum: Quorum, reported) -> None:
     leader, second, third = quorum.of(3, replaces_lost_voter=True).with_leader(1)
     for value in range(20):
         leader.append(value)
@@ -298,7 +299,7 @@ def test_removed_voter_with_a_new_disk_stays_an_observer_however_slowly_it_catch
         quorum.deliver(third, to=leader)
         for envelope in quorum.in_flight_messages:
             if envelope.target == third.id and isinstance(envelope.content, FetchResponse):
-                envelope.content = envelope.content._replace(batches=envelope.content.batches[:1])
+                envelope.content = envelope.content._replace(batches=envelope.content.batches[:1], **reported)
         quorum.deliver(leader, to=third)
         assert behind_ms < 60_000
     assert behind_ms > 2 * quorum.options.fetch_timeout_ms
