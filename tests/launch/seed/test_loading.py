@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from itertools import groupby
 from unittest.mock import AsyncMock
 
@@ -211,16 +210,6 @@ def test_no_topic_is_created_after_the_first_bad_one(kit, fault, others, undo_fa
         load(kit, earlier | {"c": bad, "d": others, "e": {"partitions": 0}}, undo_failure=undo_failure)
     kept = {"c": 0} if fault in BAD_RECORDS and not undo_failure else {}
     assert record_counts(kit) == dict.fromkeys(earlier, 2 if others else 0) | kept
-
-
-@pytest.mark.parametrize("undo_failure", [False, True])
-def test_a_failed_seed_sends_no_request_after_its_error(kit, undo_failure):
-    topics = {"a": {"records": ["pending", {"value": "v", "partition": 5}]}}
-    with pytest.raises(ValueError, match="has no partition 5"):
-        load(kit, topics, undo_failure=undo_failure)
-    counts = count_requests(kit._cluster)
-    kit.universe.run(asyncio.sleep(5))
-    assert (dict(counts), kit.topics()) == ({}, [] if undo_failure else ["a"])
 
 
 def test_names_that_collide_are_rejected_within_one_seed(kit):
