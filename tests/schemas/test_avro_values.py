@@ -45,6 +45,7 @@ DOORS = [record("house.Locked", door="string"), record("house.Unlocked", door="s
 LONGS = {"type": "map", "values": "long"}
 COLORS = [{"type": "enum", "name": name, "symbols": ["red"]} for name in ("Paint", "Light")]
 MILLIS = logical("long", "timestamp-millis")
+RAW_IN_A_MAP = f'{{"map": {{"raw": {2**62}}}}}'
 
 
 @pytest.mark.slow
@@ -85,6 +86,10 @@ async def test_generated_values_survive_a_copy_through_json(seeds):
         (decimal(2, 1), b"\0", '{"raw": ""}'),
         (logical("string", "uuid"), sized(UUID.upper().encode()), f'"{UUID.upper()}"'),
         (logical("string", "uuid"), b"\6n/a", '{"raw": "n/a"}'),
+        *(
+            ([decimal(6, 2), LONGS | {"values": time}], b"\2\2\6raw" + varint(2**62) + b"\0", RAW_IN_A_MAP)
+            for time in (MILLIS, logical("long", "timestamp-nanos"))
+        ),
         (logical("int", "date"), varint(2**31 - 1), "2147483647"),
         (logical("int", "time-millis"), varint(86_400_000), "86400000"),
         (MILLIS, varint(253_402_300_799_999), '"9999-12-31T23:59:59.999000+00:00"'),
