@@ -182,7 +182,7 @@ def test_a_report_is_complete_at_once_or_names_its_gaps(clusters, state, line):
 def test_checks_and_missing_names_keep_their_exit_codes(clusters, state):
     run = clusters(state).run
     assert [run(line).code for line in UNCHANGED] == [1, 1, state != DELETED_TOPIC, state == NO_CONTROLLER]
-    for line in ("groups nobody", "transactions nobody", "describe nobody", "groups --topic nobody"):
+    for line in ("groups missing", "transactions missing", "describe missing", "groups --topic missing"):
         done = run(line)
         assert (done.code, done.out) == (1, "")
         assert "does not exist" in done.err or "no such topic" in done.err
@@ -199,12 +199,12 @@ def test_a_missing_name_is_not_a_gap(clusters, kind):
     ("state", "kind", "name", "is_missing"),
     [
         (DELETED_TOPIC, "topics", "orders", False),
-        (DELETED_TOPIC, "topics", "nobody", True),
+        (DELETED_TOPIC, "topics", "missing", True),
         (DELETED_TOPIC, "brokers", "1", False),
         (DELETED_TOPIC, "brokers", "9", True),
         (DELETED_TOPIC, "groups", "reader", False),
-        (DELETED_TOPIC, "groups", "nobody", True),
-        (NO_COORDINATOR, "topics", "nobody", True),
+        (DELETED_TOPIC, "groups", "missing", True),
+        (NO_COORDINATOR, "topics", "missing", True),
         (NO_COORDINATOR, "groups", "billing-3", False),
     ],
 )
