@@ -6,9 +6,12 @@ Its lines travel in an attribute of the test reports, which pytest-xdist passes 
 from __future__ import annotations
 
 from collections.abc import Generator
-from typing import Any
+from typing import Any, Final
 
 import pytest
+
+MAX_LINES_PER_TEST: Final = 20
+"""The limit of `add_for_each_test`, because a loop can repeat one mistake with many topics or records."""
 
 
 class SummarySection:
@@ -21,6 +24,8 @@ class SummarySection:
         """The lines that no report has carried yet, each with its key and whether it is about the current test."""
         self._reported: list[tuple[str | None, str]] = []
         self._keys: set[str] = set()
+        self._lines_of_test: set[str] | None = None
+        """The lines that `add_for_each_test` has added during the current test, or None between tests."""
         config.pluginmanager.register(self, attribute)
 
     def add(self, text: str) -> None:
@@ -34,6 +39,14 @@ class SummarySection:
     def add_for_first_test(self, text: str, key: str) -> None:
         """Add a line about the current test, unless any process has added one with this key."""
         self._add_first(key, text, names_test=True)
+
+    def add_for_each_test(self, text: str) -> None:
+        """Add a line about the current test, unless it has that line. Outside a test, the line is about the run."""
+        if (lines := self._lines_of_test) is None:
+            self.add_once(text)
+        elif text not in lines and len(lines) < MAX_LINES_PER_TEST:
+            lines.add(text)
+            self.add(text)
 
     def withdraw(self, key: str) -> None:
         """Omit the line with this key, no matter when and in which process it is added."""
@@ -52,6 +65,12 @@ class SummarySection:
             if (key or position) not in unique or not text:
                 unique[key or position] = text
         return list(filter(None, unique.values()))
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_protocol(self) -> Generator[None, Any, None]:
+        self._lines_of_test = set()
+        yield
+        self._lines_of_test = None
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, None]:
