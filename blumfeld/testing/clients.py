@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.env.unpatched import real_files
 from blumfeld.testing.helpers import arguments
+from blumfeld.testing.helpers.enums import accepts_enums
 
 if TYPE_CHECKING:
     from blumfeld.node.cluster_security import ClusterSecurity
@@ -29,6 +30,7 @@ class Clients:
         guard: The cluster's security setup, or None for a plaintext cluster without authentication.
     """
 
+    @accepts_enums
     def __init__(self, bootstrap_servers: str, guard: ClusterSecurity | None = None) -> None:
         self.bootstrap_servers = bootstrap_servers
         self._security = guard
@@ -72,13 +74,14 @@ class Clients:
         return found
 
     @real_files()
-    def token(self, name: str, *, expires: Seconds = 3600, scopes: Sequence[str] = ()) -> str:
+    @accepts_enums
+    def token(self, name: str, *, expires: Seconds = 3600, scopes: str | Sequence[str] = ()) -> str:
         """Create a signed bearer token for a cluster that was started with `sasl="OAUTHBEARER"`.
 
         Args:
             name: The user that the token authenticates.
             expires: The token's lifetime, in seconds or as a timedelta.
-            scopes: The OAuth scopes to include.
+            scopes: One OAuth scope to include, or several.
 
         Returns:
             The encoded token.
@@ -91,7 +94,7 @@ class Clients:
         key = None if self._security is None else self._security.read_saved(KEY_FILE)
         if key is None:
             raise RuntimeError('this cluster does not accept tokens: start it with sasl="OAUTHBEARER"')
-        return sign(key, name, lifetime_s=arguments.seconds("expires", expires), scopes=scopes)
+        return sign(key, name, lifetime_s=arguments.seconds("expires", expires), scopes=arguments.names(scopes))
 
     @property
     def security(self) -> Mapping[str, str] | None:

@@ -17,6 +17,7 @@ from blumfeld.schemas.serde import Encoder, Serde, guess_schema_type
 from blumfeld.schemas.wire_format import PARTS
 from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.arguments import Message, Seconds
+from blumfeld.testing.helpers.enums import accepts_enums
 from blumfeld.testing.helpers.matching.decoding import DecodedRecord as DecodedRecord
 from blumfeld.testing.helpers.symbols import with_symbols
 from blumfeld.testing.helpers.values import message_name, to_data
@@ -45,6 +46,7 @@ class SchemaRegistry:
         user_info: `USER:PASSWORD`, or None if it was not given. A secured `Cluster` generates it.
     """
 
+    @accepts_enums
     def __init__(
         self,
         url: str,
@@ -74,6 +76,7 @@ class SchemaRegistry:
         settings = {"url": self.url, "basic.auth.user.info": self.user_info, **self._tls_files}
         return {name: value for name, value in settings.items() if value}
 
+    @accepts_enums
     def register(
         self,
         subject: str,
@@ -113,18 +116,22 @@ class SchemaRegistry:
         """Return the sorted names of all subjects."""
         return sorted(self._client.subjects())
 
+    @accepts_enums
     def versions(self, subject: str) -> list[int]:
         """Return the version numbers of a subject."""
         return self._client.versions(subject)
 
+    @accepts_enums
     def schema(self, subject: str, version: int | str = "latest") -> str:
         """Return the schema text of one version of a subject."""
         return self._client.version(subject, version).text
 
+    @accepts_enums
     def set_compatibility(self, level: str, subject: str | None = None) -> None:
         """Set a compatibility level, such as `FULL` or `NONE`, for a subject or for the whole registry."""
         self._client.request("PUT", "config", *filter(None, [subject]), body={"compatibility": level})
 
+    @accepts_enums
     def delete_subject(self, subject: str) -> None:
         """Delete a subject and all of its versions permanently."""
         try:
@@ -134,6 +141,7 @@ class SchemaRegistry:
                 raise
         self._client.request("DELETE", "subjects", subject, permanent=True)
 
+    @accepts_enums
     def encode(self, subject: str | int, value: Any, *, version: int | str = "latest", message: str = "") -> bytes:
         """Serialize a value in Confluent's wire format with an explicitly chosen schema.
 

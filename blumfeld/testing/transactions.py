@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from blumfeld.client.errors import ClientError
 from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.arguments import Headers, Key, Message, Timestamp, Value, to_wire_message
+from blumfeld.testing.helpers.enums import accepts_enums
 
 if TYPE_CHECKING:
     from types import TracebackType
@@ -62,6 +63,7 @@ class OpenTransaction:
             with suppress(ClientError):  # do not mask the exception from the block
                 self.abort()
 
+    @accepts_enums
     def produce(
         self,
         topic: str,
@@ -91,6 +93,7 @@ class OpenTransaction:
         positions: list[tuple[int, int]] = self._run(send())
         return positions
 
+    @accepts_enums
     def commit_offsets(self, group: str, offsets: Mapping[tuple[str, int], int]) -> None:
         """Commit a consumer group's offsets as part of the transaction.
 

@@ -6,11 +6,14 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import timedelta
+from enum import Enum
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.control.client import ControlError
+from blumfeld.protocol.errors import ErrorCode
 from blumfeld.testing.faults.undo import UndoHandle, is_in_block
 from blumfeld.testing.helpers import arguments
+from blumfeld.testing.helpers.enums import without_enums
 
 if TYPE_CHECKING:
     from blumfeld.testing.faults.targets import Broker, HasBrokers
@@ -84,24 +87,38 @@ def add(cluster: HasBrokers, api: str | Sequence[str], broker: int | None, optio
 
     If any broker rejects the fault, the fault is removed from the other brokers and `ControlError` is raised.
     """
-    settings: dict[str, Any] = {"api": join_api_names(api)}
+    apis = join_api_names(api)
+    settings: dict[str, Any] = {}
     for name, value in options.items():
         if isinstance(value, timedelta) or name in ("delay", "throttle"):
             settings[name] = arguments.seconds(name, value)
         elif value is True and name in ("drop", "close"):
             settings[name] = "request"
         elif value is not None:
-            settings[name] = getattr(value, "name", value) if name == "error" else value
+            settings[name] = _error_name(value) if name == "error" else value
     fault_ids: dict[Broker, str] = {}
-    fault = Fault(f"{settings.pop('api') or 'every request'}: {settings}", cluster, fault_ids)
+    fault = Fault(f"{apis or 'every request'}: {settings}", cluster, fault_ids)
     try:
         for item in running_brokers(cluster, broker):
-            fault_ids[item] = item.control.call("faults/add", api=join_api_names(api), **settings)["id"]
+            fault_ids[item] = item.control.call("faults/add", api=apis, **settings)["id"]
     except BaseException:
         fault.undo()
         raise
     _unchecked.append(fault)
     return fault
+
+
+def _error_name(error: object) -> object:
+    """Return the name of an error code. An enum member that is not named after an error code means its value."""
+    if isinstance(error, Enum) and not isinstance(error, ErrorCode):
+        from blumfeld.control.injection.name_lookup import parse_error
+        from blumfeld.control.node import BadRequest
+
+        try:
+            parse_error(error.name)
+        except BadRequest:
+            return without_enums(error)
+    return getattr(error, "name", error)
 
 
 def take_unfired() -> list[Fault]:
@@ -122,7 +139,7 @@ def list_faults(cluster: HasBrokers) -> list[dict[str, Any]]:
 
 def join_api_names(apis: str | Sequence[str]) -> str:
     """Join API names into the comma-separated form that control endpoints accept."""
-    return apis if isinstance(apis, str) else ",".join(apis)
+    return ",".join(arguments.names(apis))
 
 
 def running_brokers(cluster: HasBrokers, broker: int | None = None) -> list[Broker]:

@@ -56,10 +56,11 @@ def list_requests(
     cluster: HasBrokers, *, client_id: str | None, api: str | Sequence[str], topic: str | None
 ) -> list[Request]:
     """Return the matching requests of all running brokers, oldest first."""
+    apis = join_api_names(api)
     found = [
         (logged["at_ms"], handle.id, logged)
         for handle in running_brokers(cluster)
-        for logged in handle.control.call("requests", client_id=client_id, api=join_api_names(api), topic=topic)
+        for logged in handle.control.call("requests", client_id=client_id, api=apis, topic=topic)
     ]
     found.sort(key=lambda entry: entry[0])
     return [

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeAlias
 
 from blumfeld.client.producing import Message as WireMessage
 from blumfeld.testing.helpers import values
+from blumfeld.testing.helpers.enums import without_enums
 
 if TYPE_CHECKING:
     from blumfeld.launch.security.certificates import Fault
@@ -97,11 +98,12 @@ def value(label: str, argument: object) -> bytes | None:
 
 def headers(argument: object) -> tuple[tuple[str, bytes | None], ...]:
     """Convert headers to a tuple of (name, bytes) pairs, keeping their order and duplicate names."""
-    return tuple((name, data(f"header {name}", content)) for name, content in header_pairs(argument))
+    pairs = [(text("header name", name), content) for name, content in header_pairs(argument)]
+    return tuple((name, data(f"header {name}", content)) for name, content in pairs)
 
 
-def header_pairs(argument: object) -> list[tuple[str, object]]:
-    """Convert headers to (name, value) pairs without converting the values."""
+def header_pairs(argument: object) -> list[tuple[object, object]]:
+    """Convert headers to (name, value) pairs without converting the names and values."""
     if argument is None:
         return []
     if isinstance(argument, Mapping):
@@ -112,15 +114,22 @@ def header_pairs(argument: object) -> list[tuple[str, object]]:
     for pair in argument:
         if not isinstance(pair, tuple | list) or len(pair) != 2:
             raise TypeError(f"headers: expected a (name, value) pair, got {_describe(pair)}")
-        found.append((text("header name", pair[0]), pair[1]))
+        found.append((pair[0], pair[1]))
     return found
 
 
 def text(label: str, argument: object) -> str:
-    """Return a string argument, or raise TypeError for any other type."""
-    if isinstance(argument, str):
-        return str(argument)
+    """Return a string argument or an enum member's string, or raise TypeError for any other type."""
+    if isinstance(found := without_enums(argument), str):
+        return str(found)
     raise TypeError(f"{label}: expected str, got {_describe(argument)}")
+
+
+def names(argument: str | Iterable[str]) -> list[str]:
+    """Convert one name or any iterable of names to a list. An empty string is no name."""
+    if isinstance(argument, str):
+        return [argument] if argument else []
+    return [without_enums(name) for name in argument]
 
 
 def number(label: str, argument: object) -> int:
@@ -223,7 +232,7 @@ def configs(argument: Configs | None) -> dict[str, str]:
     """
     if argument is not None and not isinstance(argument, Mapping):
         raise TypeError(f"config: expected a mapping of names to values, got {_describe(argument)}")
-    return {text("config name", name): _config(name, value) for name, value in (argument or {}).items()}
+    return {text("config name", name): _config(name, value) for name, value in without_enums(argument or {}).items()}
 
 
 def to_wire_message(message: Message | WireMessage) -> WireMessage:

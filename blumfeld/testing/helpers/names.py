@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import secrets
 
+from blumfeld.testing.helpers.enums import accepts_enums
 from blumfeld.testing.helpers.owners import owners
 
 collectors: dict[object, set[str]] = {}
 """The sets to which each name that a test generates is added, by their reader."""
 
 
+@accepts_enums
 def unique_name(prefix: str = "t") -> str:
     """Return a unique name for a topic, group or transactional ID.
 

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import pytest
 
+from blumfeld.testing.helpers.enums import without_enums
 from blumfeld.testing.isolation import MODES, TOPICS
 from blumfeld.testing.pytest_support import options
 
@@ -57,7 +58,7 @@ def unknown_property_warnings(arguments: dict[str, Any], source: str) -> Iterato
     from blumfeld.config.kafka_config import unknown_property_warning
     from blumfeld.config.options import BROKER_OPTIONS, is_known
 
-    config = arguments.get("config")
+    config = without_enums(arguments.get("config"))
     for name in config if isinstance(config, Mapping) else ():  # `Cluster` rejects other types
         if isinstance(name, str) and name not in BROKER_OPTIONS and not is_known(name):
             yield unknown_property_warning(name, source)
@@ -77,7 +78,7 @@ def isolation(item: pytest.Item) -> object:
     A value from a mark is not validated.
     """
     levels = (mark.kwargs[ISOLATION] for mark in _marks(item) if ISOLATION in mark.kwargs)
-    return next(levels, default_isolation(item.config))
+    return without_enums(next(levels, default_isolation(item.config)))
 
 
 def default_isolation(config: pytest.Config) -> str:
@@ -134,7 +135,7 @@ def _has_cluster_arguments(mark: pytest.Mark) -> bool:
 
         names -= inspect.signature(Cluster).parameters.keys()
     is_time = type(mark.kwargs.get(QUIET, 0)) in (int, float, timedelta)
-    return not (mark.args or names) and is_time and mark.kwargs.get(ISOLATION, TOPICS) in MODES
+    return not (mark.args or names) and is_time and without_enums(mark.kwargs.get(ISOLATION, TOPICS)) in MODES
 
 
 def _marks(item: pytest.Item) -> Iterator[pytest.Mark]:

@@ -17,6 +17,7 @@ from blumfeld.node.errors import start_failures
 from blumfeld.node.plan import NodePlan, Plan
 from blumfeld.node.server import Node
 from blumfeld.protocol.primitives import uuid_to_text
+from blumfeld.testing.helpers.enums import without_enums
 from blumfeld.testing.simulation.running import ProcessEnded
 
 if TYPE_CHECKING:
@@ -179,7 +180,7 @@ class SimulatedCluster:
                 "controller.listener.names": "CONTROLLER",
                 "controller.quorum.bootstrap.servers": ",".join(f"{n.host}:{n.controller_port}" for n in quorum),
                 "log.dirs": DIRECTORY,
-                **(properties or {}),
+                **without_enums(properties or {}),
             }
             config = load(profile=PROFILE, brokers=brokers, planned=node_properties)
             plan = Plan(cluster_id, PROFILE, (), quorum if is_controller else (planned[node_id],))

@@ -24,6 +24,7 @@ from random import Random
 from struct import Struct
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from blumfeld.testing.helpers.enums import accepts_enums
 from blumfeld.testing.simulation.clock import SimulatedClock
 from blumfeld.testing.simulation.host import Host
 from blumfeld.testing.simulation.logs import capture_logs
@@ -130,6 +131,7 @@ class Universe:
 
     # --- Hosts ---
 
+    @accepts_enums
     def host(self, name: str) -> Host:
         """Return the host with the given name, creating it on first use."""
         host = self.hosts.get(name)

@@ -12,6 +12,7 @@ from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
 from blumfeld.client.producing import Producer
 from blumfeld.testing.helpers import arguments
+from blumfeld.testing.helpers.enums import accepts_enums, without_enums
 from blumfeld.testing.simulation.cluster import SimulatedNode
 from blumfeld.testing.simulation.service import Service
 
@@ -92,7 +93,7 @@ class World:
         Raises:
             ValueError: If a host with this name already exists.
         """
-        if name in self.services or name in self.universe.hosts:
+        if name in self.services or without_enums(name) in self.universe.hosts:
             raise ValueError(f"a host named {name} already exists: give each service a unique name")
         host = self.universe.host(name)
         service = Service(host, partial(main, *arguments, **more), restart_after_s, self._fail)
@@ -109,6 +110,7 @@ class World:
 
     # --- The cluster ---
 
+    @accepts_enums
     async def topic(
         self, name: str, *, partitions: int = 1, replication_factor: int = -1, config: Configs | None = None
     ) -> str:
@@ -129,6 +131,7 @@ class World:
         await self._client.create_topic(name, partitions, replication_factor, arguments.configs(config))
         return name
 
+    @accepts_enums
     async def produce(self, topic: str, *values: Value, key: Data = None) -> list[tuple[int, int]]:
         """Produce one record for each value, with acks=all.
 
@@ -145,6 +148,7 @@ class World:
         wire = [arguments.to_wire_message(arguments.Message(value, key)) for value in values]
         return await self._producer.send(topic, wire, now_ms=self._env.clock.time_ms())
 
+    @accepts_enums
     async def consume(self, topic: str, *, read_committed: bool = False) -> list[Consumed]:
         """Read a topic from its start to its current end.
 
@@ -162,6 +166,7 @@ class World:
 
     # --- Fault injection ---
 
+    @accepts_enums
     def inject_faults(
         self,
         *whom: SimulatedNode | Service,

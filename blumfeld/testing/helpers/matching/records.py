@@ -67,7 +67,7 @@ class Matcher:
     ) -> None:
         self._value = _Part("value", value, serde, partial=partial, decodes=decode)
         self._key = _Part("key", key, serde, partial=partial, decodes=decode)
-        self._headers = [(name, _Part(f"header {name}", item)) for name, item in arguments.header_pairs(headers)]
+        self._headers = [_header(name, item) for name, item in arguments.header_pairs(headers)]
         self.format_record = RecordFormatter(serde)
         parts = [self._value, self._key, *(part for _, part in self._headers)]
         self.has_user_code = any(is_user_code(each) for part in parts for each in walk(part.pattern))
@@ -85,9 +85,9 @@ class Matcher:
         __tracebackhide__ = True
         found: list[Difference] = []
         try:
-            for name, part in self._headers:
+            for names, part in self._headers:
                 absent = [Difference(part.name, "the record has no such header")]
-                results = [part.compare_plain(data) for other, data in record.headers if other == name]
+                results = [part.compare_plain(data) for other, data in record.headers if other in names]
                 found += min(results, key=distance, default=absent)
             for part in (self._key, self._value):
                 if not is_mismatch(found):
@@ -131,6 +131,12 @@ class Matcher:
         """Yield the reasons why it is probably a mistake that these records match."""
         for part in (self._value, self._key):
             yield from part.mistakes_in_matches(topic, records)
+
+
+def _header(name: object, expected: Expected) -> tuple[tuple[str, str], _Part]:
+    """Return an expected header's spellings and value. confluent-kafka writes an enum member as `str(member)`."""
+    text = arguments.text("header name", name)
+    return (text, str(name)), _Part(f"header {text}", expected)
 
 
 class _Part:
