@@ -136,10 +136,11 @@ class ShareMachine:
         if error:
             return _respond(ticket, error_result(WriteResult, key.partition, error, message))
         assert current is not None
-        start = max(request.start_offset, current.start_offset)  # A late write must not move the start offset back.
-        record = self._change(
-            key, current, start, request.delivery_complete_count, current.leader_epoch, batches, now_ms
+        # A late write must not undo progress. A count is valid only together with its own start offset.
+        start, complete_count = max(
+            (request.start_offset, request.delivery_complete_count), (current.start_offset, current.complete_count)
         )
+        record = self._change(key, current, start, complete_count, current.leader_epoch, batches, now_ms)
         return Decision([record], [Completion(ticket, WriteResult(partition=key.partition, error_code=ErrorCode.NONE))])
 
     def read(self, key: ShareKey, leader_epoch: int, ticket: Ticket, now_ms: int) -> Decision:

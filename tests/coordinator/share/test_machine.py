@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from blumfeld.coordinator.share import records
 from blumfeld.coordinator.share.config import ShareStateConfig
 from blumfeld.coordinator.share.machine import ShareMachine
@@ -38,3 +40,25 @@ def test_state_that_was_stored_with_a_negative_epoch_can_still_be_written() -> N
     )
     (record,) = machine.write(key, request, CapturedResponse(), 0).records
     assert record.value.start_offset == 3
+
+
+@pytest.mark.parametrize("updates_per_snapshot", [0, 500])
+@pytest.mark.parametrize(
+    ("start_offset", "count", "stored_count"), [(8, 9, 5), (8, 1, 5), (10, 2, 5), (10, -1, 5), (10, 6, 6), (12, 1, 1)]
+)
+def test_late_write_does_not_undo_progress(start_offset, count, stored_count, updates_per_snapshot) -> None:
+    config = ShareStateConfig(updates_per_snapshot=updates_per_snapshot)
+    machine, key = ShareMachine(MachineTimers(), config, Cluster()), ShareKey("g", HERE, 0)
+    machine.replay(records.snapshot(key, ShareState(0, 1, start_offset=10, complete_count=5)), 0)
+    request = WriteShareGroupStateRequest.Topic.Partition(
+        partition=0,
+        state_epoch=1,
+        leader_epoch=0,
+        start_offset=start_offset,
+        delivery_complete_count=count,
+        state_batches=[],
+    )
+    (record,) = machine.write(key, request, CapturedResponse(), 0).records
+    machine.replay(record, 1)
+    assert machine.states[key].start_offset == max(start_offset, 10)
+    assert machine.states[key].complete_count == stored_count
