@@ -159,11 +159,17 @@ class SharePersister:
         """
         if self._leader_of(key) == self._replicas.membership.node_id:
             reply = api.handle_locally(self._coordinator, key, part)
-            if not isinstance(reply, asyncio.Future) and reply.error_code not in RETRIABLE_ERRORS:
+            if not isinstance(reply, asyncio.Future) and not self._is_retriable(key, reply):
                 return reply
             if isinstance(reply, asyncio.Future):
                 return self._task(self._retry_if_needed(api, key, part, reply))
         return self._task(self._send_one(api, key, part))
+
+    def _is_retriable(self, key: ShareKey, result: R) -> bool:
+        if result.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            # If this broker knows the partition, its metadata or the coordinator's is behind and will catch up.
+            return self._replicas.image.topics.partition(key.topic_id, key.partition) is not None
+        return result.error_code in RETRIABLE_ERRORS
 
     def _task(self, work: Any) -> asyncio.Task[Any]:
         task: asyncio.Task[Any] = asyncio.get_running_loop().create_task(work)
@@ -173,7 +179,7 @@ class SharePersister:
 
     async def _retry_if_needed(self, api: _Api[R], key: ShareKey, part: Any, reply: asyncio.Future[R]) -> R:
         result = await reply
-        return await self._send_one(api, key, part) if result.error_code in RETRIABLE_ERRORS else result
+        return await self._send_one(api, key, part) if self._is_retriable(key, result) else result
 
     async def _send_one(self, api: _Api[R], key: ShareKey, part: Any) -> R:
         return (await self._send_all(api, {key: part}))[key]
@@ -191,7 +197,7 @@ class SharePersister:
         while remaining:
             for broker_results in await asyncio.gather(*await self._route(api, remaining)):
                 results.update(broker_results)
-            remaining = {key: part for key, part in remaining.items() if results[key].error_code in RETRIABLE_ERRORS}
+            remaining = {key: part for key, part in remaining.items() if self._is_retriable(key, results[key])}
             if not remaining or self._clock.monotonic() >= deadline:
                 break
             await asyncio.sleep(backoff.next_delay_s())

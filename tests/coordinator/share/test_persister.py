@@ -43,8 +43,11 @@ class LocalCoordinator:
         return reply
 
 
-async def write(coordinator):
-    topics = SimpleNamespace(partition_by_name=lambda *_: SimpleNamespace(leader=1))
+async def write(coordinator, *, partition_exists=True):
+    partition = SimpleNamespace(leader=1)
+    topics = SimpleNamespace(
+        partition_by_name=lambda *_: partition, partition=lambda *_: partition if partition_exists else None
+    )
     replicas = SimpleNamespace(membership=SimpleNamespace(node_id=1), image=SimpleNamespace(topics=topics))
     env, config = SimpleNamespace(clock=coordinator), SimpleNamespace(int=lambda _: 30_000)
     reply = persister.SharePersister(env, config, replicas, coordinator, "PLAINTEXT").write(KEY, CHANGE)
@@ -59,7 +62,13 @@ def no_backoff(monkeypatch):
 @pytest.mark.parametrize("is_replicated", [False, True])
 @pytest.mark.parametrize("last", [ErrorCode.NONE, ErrorCode.FENCED_LEADER_EPOCH])
 @pytest.mark.parametrize(
-    "error", [ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS]
+    "error",
+    [
+        ErrorCode.NOT_COORDINATOR,
+        ErrorCode.COORDINATOR_NOT_AVAILABLE,
+        ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
+        ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+    ],
 )
 async def test_write_is_repeated_until_its_result_is_final(error, last, is_replicated):
     coordinator = LocalCoordinator([error, error, error, last], is_replicated=is_replicated)
@@ -71,3 +80,10 @@ async def test_write_fails_after_the_retry_timeout():
     coordinator = LocalCoordinator([ErrorCode.COORDINATOR_NOT_AVAILABLE] * 100, is_replicated=False)
     assert await write(coordinator) == ErrorCode.COORDINATOR_NOT_AVAILABLE
     assert coordinator.writes == 1 + persister.RETRY_TIMEOUT_S
+
+
+@pytest.mark.parametrize("is_replicated", [False, True])
+async def test_write_for_a_deleted_partition_is_not_repeated(is_replicated):
+    coordinator = LocalCoordinator([ErrorCode.UNKNOWN_TOPIC_OR_PARTITION], is_replicated=is_replicated)
+    assert await write(coordinator, partition_exists=False) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    assert coordinator.writes == 1
