@@ -330,7 +330,7 @@ class ShareGroups(ModernGroups[ShareGroup]):
             group_id=group_id,
             group_state=group.state,
             group_epoch=group.epoch,
-            assignment_epoch=group.assignment_epoch,
+            assignment_epoch=group.epoch if group.assignment_epoch == NO_EPOCH else group.assignment_epoch,
             assignor_name=ASSIGNOR,
             members=[
                 _Described.Member(

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from blumfeld.coordinator.group.member import Client
-from blumfeld.coordinator.group.share.group import StateTopic
+from blumfeld.coordinator.group.share.group import NO_STATES, StateTopic
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 from tests.coordinator.group.harness import CapturedResponse, FakeTopics, GroupHarness
@@ -237,3 +237,9 @@ def test_leaving_member_raises_the_group_epoch_by_one(world: GroupHarness) -> No
     assert (group.epoch, group.assignment_epoch) == (epoch + 1, epoch), "bob's new assignment is not computed yet"
     bob.heartbeat(member_epoch=-1).ok()
     assert (group.epoch, group.assignment_epoch) == (epoch + 2, epoch + 2)
+
+
+def test_group_that_an_offset_reset_creates_has_equal_epochs(world: GroupHarness) -> None:
+    world.apply_decision(world.machine.share.change_states("g", NO_STATES), CapturedResponse())
+    described = world.machine.share.describe("g")
+    assert described.assignment_epoch == described.group_epoch == 1
