@@ -18,7 +18,9 @@ def now_s() -> float:
     return real_time.monotonic()
 
 
-def poll(condition: Callable[[], T], timeout_s: float, before_last: Callable[[], None] = lambda: None) -> T:
+def poll(
+    condition: Callable[[], T], timeout_s: float, before_last: Callable[[], None] = lambda: None, step_s: float = POLL_S
+) -> T:
     """Call `condition` until its result is true or the timeout expires, and return the last result.
 
     Once the deadline has passed, `condition` is called one last time. A condition that becomes true just before the
@@ -31,7 +33,7 @@ def poll(condition: Callable[[], T], timeout_s: float, before_last: Callable[[],
             before_last()
         if (result := condition()) or is_last:
             return result
-        sleep(min(POLL_S, max(deadline - real_time.monotonic(), 0)))
+        sleep(min(step_s, max(deadline - real_time.monotonic(), 0)))
 
 
 def blocked_loop_hint() -> str:
