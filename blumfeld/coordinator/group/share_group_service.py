@@ -132,7 +132,14 @@ class ShareGroupCoordinator:
         task.add_done_callback(lambda _: self._initializations.pop(group_id))
 
     async def _initialize(self, group_id: str, epoch: int, states: StatePartitionMetadata) -> None:
-        starts = dict.fromkeys(_keys(group_id, state_changes.never_initialized(states).items()), -1)
+        """Create the missing share state, and record the partitions for which that has succeeded.
+
+        A topic that is new to the group follows share.auto.offset.reset. A partition that is added later starts at
+        offset 0, so that the group misses none of its records (KAFKA-20742). A new topic is recorded only as a whole,
+        because the next attempt would take its remaining partitions for added ones.
+        """
+        keys = _keys(group_id, state_changes.never_initialized(states).items())
+        starts = {key: 0 if key.topic_id in states.initialized else -1 for key in keys}
         failed: dict[bytes, set[int]] = {}
         async for key, result in yield_every(
             (await self._states.initialize(starts, epoch)).items(), budgets.SHARE_INITIALIZE_PARTITIONS
@@ -145,6 +152,7 @@ class ShareGroupCoordinator:
         topics = {
             topic_id: topic._replace(partitions=initialized)
             for topic_id, topic in states.initializing.items()
+            if topic_id in states.initialized or topic_id not in failed
             if (initialized := topic.partitions - failed.get(topic_id, frozenset()))
         }
         await self._write(group_id, lambda machine: machine.share.mark_initialized(group_id, topics))

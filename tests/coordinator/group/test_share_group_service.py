@@ -31,6 +31,8 @@ class Harness:
         self.starts: dict[int, int] = {}
         """The group's start offset per partition."""
         self.error = ErrorCode.NONE
+        self.failing_once: set[int] = set()
+        """The partitions whose next initialization fails."""
         self.error_afterwards = ErrorCode.NONE
         """The error of group log appends after the share state has been initialized."""
         topics = {
@@ -61,9 +63,14 @@ class Harness:
     async def initialize(self, starts: Mapping[ShareKey, int], state_epoch: int) -> dict[ShareKey, InitializeResult]:
         await asyncio.sleep(0)
         self.world.append_error = self.error_afterwards
-        if not self.error:
-            self.starts.update((key.partition, start) for key, start in starts.items())
-        return {key: error_result(InitializeResult, key.partition, self.error) for key in starts}
+        results = {}
+        for key, start in starts.items():
+            error = ErrorCode.COORDINATOR_NOT_AVAILABLE if key.partition in self.failing_once else self.error
+            self.failing_once.discard(key.partition)
+            if not error:
+                self.starts[key.partition] = start
+            results[key] = error_result(InitializeResult, key.partition, error)
+        return results
 
     # Requests.
 
@@ -132,3 +139,22 @@ async def test_heartbeats_repeat_a_failed_initialization(failing: str, *, is_rep
     await harness.beat("ada", epoch)
     await until(lambda: harness.groups.partitions("g"))
     assert harness.starts == dict.fromkeys(range(4), -1)
+
+
+async def test_added_partitions_start_at_offset_zero() -> None:
+    harness = Harness()
+    await harness.beat("ada")
+    harness.world.topics.put("orders", 6)
+    await harness.beat("bob")
+    assert harness.starts == {0: -1, 1: -1, 2: -1, 3: -1, 4: 0, 5: 0}
+
+
+@pytest.mark.parametrize(("failing", "start"), [(0, -1), (3, -1), (4, 0), (5, 0)])
+async def test_partition_that_fails_alone_gets_the_same_start_later(failing: int, start: int) -> None:
+    harness = Harness()
+    harness.failing_once = {failing}
+    for partition_count in (4, 6):
+        harness.world.topics.put("orders", partition_count)
+        await harness.beat("ada")
+        await harness.beat("bob")
+    assert harness.starts[failing] == start
