@@ -200,10 +200,18 @@ class BatchFilter:
         if not batch.record_count or self._has_passed(horizon):
             return batch.view if self._is_last_marker(batch) else self._remove_records(batch)
         self.records_kept += batch.record_count
-        if horizon is not None:
+        if not self._needs_horizon(batch):
             return batch.view
         records, _ = self._filter(batch, _BELOW_ANY_OFFSET, keep_tombstones=True)
         return self._rebuild(batch, records, needs_horizon=True)
+
+    def _needs_horizon(self, batch: RecordBatch) -> bool:
+        """Return whether a batch with a tombstone or an obsolete marker gets a delete horizon in this round.
+
+        A horizon beyond the largest timestamp would never pass. The batch stays without one, so that a lower
+        delete.retention.ms can still apply to it.
+        """
+        return batch.delete_horizon is None and self.now_ms + self.delete_retention_ms < _SIGN
 
     def _has_passed(self, horizon: int | None) -> bool:
         return self.expires_tombstones and horizon is not None and horizon <= self.now_ms
@@ -236,7 +244,7 @@ class BatchFilter:
         if not records:
             return self._remove_records(batch)
         self.records_kept += len(records)
-        needs_horizon = tombstones and horizon is None
+        needs_horizon = tombstones and self._needs_horizon(batch)
         if len(records) == batch.record_count and not needs_horizon:
             return batch.view
         return self._rebuild(batch, records, needs_horizon=needs_horizon)

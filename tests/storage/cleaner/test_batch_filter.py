@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from blumfeld.kernel import kernel, let_threads_run
 from blumfeld.protocol.batch import HEADER_SIZE, CorruptBatch, RecordBatch
-from blumfeld.protocol.records import Header, Record, build_batch, read_records, replace_payload
+from blumfeld.protocol.records import Header, Record, build_batch, end_transaction_batch, read_records, replace_payload
 from blumfeld.storage.cleaner.batch_filter import BatchFilter, add_to_offset_map
 from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
 from blumfeld.storage.cleaner.offset_map import OffsetMap
@@ -31,7 +31,7 @@ def cleaning(newest: dict[bytes, int], latest: int = 1_000, **changes: int) -> B
         {},
         upper=changes.get("upper", 10_000),
         now_ms=changes.get("now_ms", _NOW_MS),
-        delete_retention_ms=_RETENTION_MS,
+        delete_retention_ms=changes.get("delete_retention_ms", _RETENTION_MS),
     )
 
 
@@ -181,3 +181,18 @@ def test_wrong_record_count_is_corruption(count: int) -> None:
 def test_random_bytes_raise_only_corrupt_batch(payload: bytes, count: int) -> None:
     with suppress(CorruptBatch):
         cleaning({}).clean(with_payload(payload, count))
+
+
+@pytest.mark.parametrize(
+    ("retention_ms", "horizon"), [(2**63 - 1, None), (2**63 - _NOW_MS, None), (2**63 - _NOW_MS - 1, 2**63 - 1)]
+)
+def test_longest_delete_retention_keeps_tombstones_and_markers(retention_ms: int, horizon: int | None) -> None:
+    tombstone = build_batch([Record(0, 100, b"a", b"1"), Record(1, 200, b"a", None)])
+    marker = end_transaction_batch(
+        commit=True, base_offset=2, timestamp=300, leader_epoch=0, producer_id=1, producer_epoch=0, coordinator_epoch=0
+    )
+    for data in (tombstone, marker):
+        left = clean(cleaning({b"a": 1}, delete_retention_ms=retention_ms), data)
+        assert left is not None
+        assert list(read_records(left)) == list(read_records(RecordBatch(data)))[-1:]
+        assert left.delete_horizon == horizon
