@@ -75,6 +75,8 @@ class Maintenance:
         self._timestamp_checker = TimestampChecker(executor, self._continue_retention)
         self.cleaner = LogCleaner(config, clock, executor.submit)
         self.cleaner.may_expire_tombstones = self._may_expire_tombstones
+        self.cleaner.may_clean = self._may_clean
+        self._is_coordinators_turn = False
         self.wake: Callable[[Callable[[], None]], object] | None = None
         """A function that schedules a call on the event loop from any thread.
 
@@ -100,6 +102,7 @@ class Maintenance:
         self._close_altered_logs()
         self._schedule.run(now_ms)
         self._clean(now_ms)
+        self._checkpoint_cleaner()
         self._shorten_coordinator_logs(now_ms)
         self._run_retention()
         for directory in self._manager.online_directories():
@@ -238,8 +241,9 @@ class Maintenance:
             log.log_dir.fail(error, f"rolling {log.topic_partition}")
 
     def _start_cleaning(self, logs: list[Log], now_ms: int) -> None:
-        rolled = self._cleanable(log for log in logs if len(log.segments) > 1)
-        self.cleaner.start(rolled, now_ms, self._step_done if self.wake is not None else None)
+        rolled = (log for log in logs if len(log.segments) > 1)
+        if self.cleaner.start(rolled, now_ms, self._step_done if self.wake is not None else None):
+            self._is_coordinators_turn = False
 
     def _may_expire_tombstones(self, log: Log) -> bool:
         """Return False for a coordinator's log while a replica is out of sync.
@@ -250,19 +254,26 @@ class Maintenance:
         return log.topic not in INTERNAL_TOPICS or self.replicas is None or self.replicas.has_full_isr(log)
 
     # Compaction
-    def _cleanable(self, logs: Iterator[Log]) -> Iterator[Log]:
-        """Return the logs that are not being moved to another log directory."""
-        futures = self._manager.futures if self._manager.has_futures else ()
-        return (log for log in logs if (log.topic, log.partition) not in futures)
+    def _may_clean(self, log: Log) -> bool:
+        """Return whether a log is still in use, and is not being moved to another log directory."""
+        manager = self._manager
+        is_moving = manager.has_futures and (log.topic, log.partition) in manager.futures
+        return not is_moving and manager.get(log.topic, log.partition) is log
 
     def _clean(self, now_ms: int) -> None:
-        """Start or continue log compaction, and write the cleaner's checkpoints if they have changed."""
+        """Continue the running round, or start one on a log that is not a coordinator's."""
         cleaner = self.cleaner
         if not cleaner.needs_poll(now_ms):
             return
         # The logs of coordinators would always be the dirtiest. They are started separately, so that others get a turn.
-        logs = self._cleanable(log for log in self._configured_logs() if log.topic not in INTERNAL_TOPICS)
+        logs = (log for log in self._configured_logs() if log.topic not in INTERNAL_TOPICS)
+        was_busy = cleaner.busy
         cleaner.poll(logs, now_ms, self._step_done if self.wake is not None else None)
+        if cleaner.busy and not was_busy:
+            self._is_coordinators_turn = True
+
+    def _checkpoint_cleaner(self) -> None:
+        cleaner = self.cleaner
         if cleaner.changed:
             cleaner.changed = False
             for directory in self._manager.online_directories():
@@ -278,12 +289,18 @@ class Maintenance:
         self._call_soon(self._continue_cleaning)
 
     def _continue_cleaning(self) -> None:
-        """Continue the running compaction. Once a round has removed records, start on the next coordinator's log."""
-        now_ms, previous = self._clock.time_ms(), self.cleaner.last_result
-        self._clean(now_ms)
-        result = self.cleaner.last_result
-        if result is not None and result is not previous and result.records_kept < result.records_read:
+        """Continue the running round, and then start the next. The coordinators' logs and the others take turns."""
+        cleaner, now_ms = self.cleaner, self._clock.time_ms()
+        if cleaner.busy:
+            self._clean(now_ms)
+        if not cleaner.busy and self._is_coordinators_turn:
             self._start_cleaning(self._coordinator_logs(), now_ms)
+        if not cleaner.busy:
+            self._clean(now_ms)
+        if not cleaner.busy and cleaner.has_advanced:
+            self._start_cleaning(self._coordinator_logs(), now_ms)
+        if not cleaner.busy:
+            self._checkpoint_cleaner()  # Until then `poll` does it, because the file lists all logs.
 
     # Retention
     def _begin_retention(self, now_ms: int) -> None:

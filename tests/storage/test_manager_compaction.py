@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from unittest.mock import patch
 
 import pytest
 
+from blumfeld.storage.cleaner import compaction
 from blumfeld.storage.cleaner.compaction import (
     CompactionAborted,
     CompactionLimits,
+    CompactionResult,
     CompactionRound,
     find_cleanable_range,
 )
@@ -19,12 +22,12 @@ from tests.storage.builders import batch
 from tests.storage.manager_harness import ID_A, ID_B, LogManagerHarness, ManualExecutor, fill
 
 
-def compacted(office: LogManagerHarness, partition: int = 0) -> Log:
+def compacted(office: LogManagerHarness, partition: int = 0, topic: str = "compacted", keys: int = 5) -> Log:
     """Return a committed, compacted log of several segments with a few repeatedly overwritten keys."""
     overrides = {"cleanup.policy": "compact", "internal.segment.bytes": "2000"}
-    log = office.manager.create("compacted", partition, ID_A, overrides)
+    log = office.manager.create(topic, partition, ID_A, overrides)
     for number in range(200):
-        log.append_as_leader(batch(b"x" * 50, key=b"k%d" % (number % 5)), 1, now_ms=office.clock.time_ms())
+        log.append_as_leader(batch(b"x" * 50, key=b"k%d" % (number % keys)), 1, now_ms=office.clock.time_ms())
     log.update_high_watermark(log.log_end_offset)
     return log
 
@@ -100,3 +103,68 @@ def test_restart_resumes_from_the_cleaner_checkpoint(office: LogManagerHarness) 
     for _ in range(100):
         office.advance(1_000)
     assert again.size == size, f"everything below {clean} is clean"
+
+
+def run_one_tick(office: LogManagerHarness, after_callback: Callable[[], object] = lambda: None) -> None:
+    """Poll once, and run the callbacks that follow from it while no time passes."""
+    woken: list[Callable[[], None]] = []
+    office.manager.maintenance.wake = woken.append
+    office.advance(100)
+    for _ in range(1_000):
+        if not woken:
+            return
+        woken.pop(0)()
+        after_callback()
+    pytest.fail("the cleaner never becomes idle")
+
+
+@pytest.mark.parametrize("keys", [5, 200], ids=["repeated keys", "nothing to remove"])
+@pytest.mark.parametrize("topic", ["compacted", "__consumer_offsets"])
+def test_all_dirty_logs_are_compacted_without_a_pause(office: LogManagerHarness, topic: str, keys: int) -> None:
+    logs = [compacted(office, partition, topic, keys) for partition in range(3)]
+    run_one_tick(office)
+    written = office.disk.read_file(f"{logs[0].log_dir.path}/{checkpoint.CLEANER_OFFSETS}")
+    assert checkpoint.decode_offsets(written) == {(topic, log.partition): log.active.base_offset for log in logs}
+
+
+def test_coordinators_logs_take_turns_with_the_others(office: LogManagerHarness) -> None:
+    topics = ["compacted", "__consumer_offsets"]
+    for topic in topics:
+        for partition in range(3):
+            compacted(office, partition, topic)
+    run_one_tick(office)
+    assert [topic for topic, _ in office.manager.maintenance.cleaner.checkpoints] == topics * 3
+
+
+def test_each_round_does_not_examine_all_logs(office: LogManagerHarness) -> None:
+    logs = [compacted(office, partition) for partition in range(8)]
+    with patch.object(compaction, "find_cleanable_range", wraps=find_cleanable_range) as examine:
+        run_one_tick(office)
+    assert examine.call_count <= 3 * len(logs), "the first search, the round and the last search"
+
+
+def test_log_that_is_deleted_before_its_turn_is_skipped(office: LogManagerHarness) -> None:
+    logs = [compacted(office, partition) for partition in range(3)]
+    run_one_tick(office, lambda: logs[1].deleted or office.manager.delete("compacted", 1))
+    assert list(office.manager.maintenance.cleaner.checkpoints) == [("compacted", 0), ("compacted", 2)]
+
+
+@pytest.mark.parametrize("fails", [False, True])
+@pytest.mark.parametrize("topic", ["compacted", "__consumer_offsets"])
+def test_log_that_cannot_advance_causes_no_spin_or_delay(office: LogManagerHarness, topic: str, fails: bool) -> None:
+    stuck = compacted(office, 0, topic)
+    others = [compacted(office, partition) for partition in (1, 2)]
+    original = CompactionRound.steps
+
+    def steps(round_):
+        if round_.log is not stuck:
+            return (yield from original(round_))
+        yield lambda: None
+        if fails:
+            raise ValueError("a corrupt batch")
+        return CompactionResult(end=0, bytes_read=0, bytes_written=0, records_read=0, records_kept=0)
+
+    with patch.object(CompactionRound, "steps", steps):
+        run_one_tick(office)
+    for log in others:
+        assert office.manager.maintenance.cleaner.checkpoints["compacted", log.partition] == log.active.base_offset

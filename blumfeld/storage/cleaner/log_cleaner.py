@@ -3,6 +3,9 @@
 The cleaner tracks each log's checkpoint and the logs that cannot be cleaned. Its worker thread pauses during appends
 and is limited by log.cleaner.io.max.bytes.per.second. The log manager calls `poll` periodically on the event loop.
 
+A search examines all logs, so the cleaner gives one round to each log that it has found before it searches again. It
+waits for log.cleaner.backoff.ms if a search finds no log, or only logs whose checkpoints it then fails to advance.
+
 Invariants:
 - At most one round runs at a time.
 - A log's checkpoint (its first dirty offset) never exceeds the offset that its last finished compaction round reached.
@@ -90,6 +93,13 @@ class LogCleaner:
         self._awaiting_space: dict[tuple[str, int], tuple[int, float]] = {}
         """The logs whose copy did not fit, with the free bytes and the monotonic time that each end the wait."""
         self.last_result: CompactionResult | None = None
+        self.has_advanced = False
+        """Whether the latest round has finished, and has advanced its log's checkpoint."""
+        self._first_dirty = 0
+        self._backlog: list[Log] = []
+        """The logs of the latest search that have not had their round. The dirtiest is last."""
+        self._should_search = True
+        """False from a search that finds logs until a round advances or is aborted, or the backoff begins."""
         self._clock = clock
         self._submit = submit
         self._throttle: CleanerThrottle | None = None
@@ -100,6 +110,8 @@ class LogCleaner:
         """The time at which the cleaner last looked for a log to compact and found none."""
         self.may_expire_tombstones: Callable[[Log], bool] = lambda _: True
         """Returns whether a round may remove the tombstones and transaction markers whose delete horizon has passed."""
+        self.may_clean: Callable[[Log], bool] = lambda _: True
+        """Returns whether a round may start on a log."""
         self.update_config(config)
 
     def update_config(self, config: Config) -> None:
@@ -139,28 +151,39 @@ class LogCleaner:
         if not self.needs_poll(now_ms):
             return
         if self._steps is None:
-            self._idle_since_ms = None if self.start(logs, now_ms, on_step) else now_ms
+            self._idle_since_ms = None if self._start_next(logs, now_ms, on_step) else now_ms
         elif self._step is not None and self._step.done():
             self._advance(on_step)
+
+    def _start_next(self, logs: Iterable[Log], now_ms: int, on_step: Callable[[], None] | None) -> bool:
+        """Start a round on the backlog, or else on a new search of `logs`. Return False if the cleaner should wait."""
+        while self._backlog:
+            if self.start([self._backlog.pop()], now_ms, on_step):
+                return True
+        found = self._search(logs, now_ms) if self._should_search else []
+        self._should_search = not found
+        self._backlog = [to_clean.log for to_clean in reversed(found)]
+        return bool(found) and self.start([self._backlog.pop()], now_ms, on_step)
 
     def start(self, logs: Iterable[Log], now_ms: int, on_step: Callable[[], None] | None = None) -> bool:
         """Start compacting the dirtiest of `logs` without waiting for log.cleaner.backoff.ms.
 
         Return False if none of them needs it, or if the cleaner is busy or disabled.
         """
-        to_clean = self._filthiest(logs, now_ms) if self._enabled and not self.busy else None
-        if to_clean is not None:
-            self._start_round(to_clean, now_ms)
+        found = self._search(logs, now_ms) if self._enabled and not self.busy else []
+        if found:
+            self._start_round(found[0], now_ms)
             self._advance(on_step)
-        return to_clean is not None
+        return bool(found)
 
-    def _filthiest(self, logs: Iterable[Log], now_ms: int) -> LogToClean | None:
-        best: LogToClean | None = None
+    def _search(self, logs: Iterable[Log], now_ms: int) -> list[LogToClean]:
+        """Return the logs that need compaction, with the dirtiest first."""
+        found = []
         for log in logs:
             name = (log.topic, log.partition)
             if not log.config.compact or log.log_dir.error is not None or log.deleted or name in self.uncleanable:
                 continue
-            if name in self._awaiting_space and self._must_wait_for_space(log):
+            if not self.may_clean(log) or (name in self._awaiting_space and self._must_wait_for_space(log)):
                 continue
             from blumfeld.storage.cleaner.compaction import find_cleanable_range, needs_compaction
 
@@ -169,9 +192,9 @@ class LogCleaner:
             except OSError as error:
                 log.log_dir.fail(error, f"compacting {log.topic_partition}")
                 continue
-            if to_clean is not None and needs_compaction(to_clean) and (best is None or to_clean.ratio > best.ratio):
-                best = to_clean
-        return best
+            if to_clean is not None and needs_compaction(to_clean):
+                found.append(to_clean)
+        return sorted(found, key=lambda to_clean: to_clean.ratio, reverse=True)
 
     def _must_wait_for_space(self, log: Log) -> bool:
         needed_bytes, retry_s = self._awaiting_space[log.topic, log.partition]
@@ -204,6 +227,8 @@ class LogCleaner:
             self._map_bytes, self._buffer_bytes, self._throttle.yield_cpu, self._throttle.throttle
         )
         self._log = to_clean.log
+        self._first_dirty = to_clean.first_dirty
+        self.has_advanced = False
         self._awaiting_space.pop((self._log.topic, self._log.partition), None)
         expires = self.may_expire_tombstones(to_clean.log)
         self._steps = CompactionRound(to_clean, now_ms, limits, expires_tombstones=expires).steps()
@@ -222,6 +247,7 @@ class LogCleaner:
             self._finish_round(log, stop.value)
         except CompactionAborted as reason:
             _logger.info("Compaction of %s was aborted: %s", log.topic_partition, reason)
+            self._should_search = True  # The log has changed, so another round can succeed.
             self._end_round()
         except NotEnoughSpace as shortage:
             self._wait_for_space(log, shortage)
@@ -242,6 +268,8 @@ class LogCleaner:
     def _finish_round(self, log: Log, result: CompactionResult) -> None:
         self._end_round()
         self.last_result = result
+        if result.end > self._first_dirty:
+            self.has_advanced = self._should_search = True
         self.checkpoints[(log.topic, log.partition)] = result.end
         self.changed = True
         _logger.info(
