@@ -178,6 +178,21 @@ def option_of(resource: ConfigResource, name: str) -> Option | None:
     return None
 
 
+def is_known(resource: ConfigResource, name: str) -> bool:
+    """Return whether this version defines a config. A broker accepts any name."""
+    if resource.type == ConfigResourceType.TOPIC:
+        return name in TOPIC_OPTIONS
+    if resource.type == ConfigResourceType.GROUP:
+        from blumfeld.config.group_options import GROUP_OPTIONS
+
+        return name in GROUP_OPTIONS
+    if resource.type == ConfigResourceType.CLIENT_METRICS:
+        from blumfeld.cluster.controller.other_configs import CLIENT_METRICS_CONFIGS
+
+        return name in CLIENT_METRICS_CONFIGS
+    return True
+
+
 def is_list(resource: ConfigResource, name: str) -> bool:
     option = option_of(resource, name)
     return option is not None and option.type is Type.LIST

@@ -17,7 +17,7 @@ from enum import IntEnum
 from functools import partial
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.controller.config_rules import is_list, type_name
+from blumfeld.cluster.controller.config_rules import is_known, is_list, type_name
 from blumfeld.cluster.controller.decision import (
     MAX_RECORDS_PER_OPERATION,
     NO_ERROR,
@@ -180,7 +180,9 @@ def _change(
     if MIN_ISR in changes and TARGET_MIN_ISR in current:
         # The cluster-wide target keeps an explicit value from being raised when a second broker joins.
         changes = {**changes, TARGET_MIN_ISR: changes[MIN_ISR] if resource.type == ConfigResourceType.BROKER else None}
-    merged = {**current, **changes}
+    # Data of Apache Kafka 3 can have configs that were since removed. They must not block a change (KAFKA-19851).
+    known = {name: value for name, value in current.items() if is_known(resource, name)}
+    merged = {**known, **changes}
     error = state.settings.configs.validate(
         state.image, resource, {name: value for name, value in merged.items() if value is not None}
     )

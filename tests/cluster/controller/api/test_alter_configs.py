@@ -8,6 +8,7 @@ from blumfeld.cluster.metadata.configs import ConfigResource
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
+from blumfeld.protocol.messages.metadata_log import ConfigRecord
 from tests.cluster.controller.harness import Controller
 from tests.cluster.controller.requests import (
     APPEND,
@@ -190,3 +191,25 @@ def test_only_a_broker_can_add_a_cordoned_directory(operation, value, result) ->
     error, _ = change(controller, BROKER, "1", ("cordoned.log.dirs", operation, value))
     assert error is (ErrorCode.INVALID_CONFIG if result == "/a,/b" else ErrorCode.NONE)
     assert controller.image.configs.of_broker(1).get("cordoned.log.dirs") == result
+
+
+@pytest.mark.parametrize(
+    ("kind", "removed", "valid"),
+    [
+        (TOPIC, "message.format.version", "retention.ms"),
+        (TOPIC, "message.timestamp.difference.max.ms", "retention.ms"),
+        (TOPIC, "message.downconversion.enable", "retention.ms"),
+        (GROUP, "no.longer.defined", "consumer.session.timeout.ms"),
+        (CLIENT_METRICS, "no.longer.defined", "interval.ms"),
+    ],
+)
+def test_stored_config_that_was_removed_is_ignored(controller: Controller, kind: int, removed: str, valid: str) -> None:
+    resource = ConfigResource(kind, "orders")
+    controller.append([ConfigRecord(resource_type=kind, resource_name="orders", name=removed, value="1")])
+    assert change(controller, kind, "orders", (valid, SET, "50000")) == (ErrorCode.NONE, None)
+    assert controller.image.configs.of(resource) == {removed: "1", valid: "50000"}
+
+    error, _ = change(controller, kind, "orders", (removed, SET, "1"))
+    assert error, "a request still cannot set it"
+    change(controller, kind, "orders", (removed, DELETE, None))
+    assert controller.image.configs.of(resource) == {valid: "50000"}
