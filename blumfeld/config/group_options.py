@@ -5,10 +5,14 @@ The synonym of each row is the broker property that supplies its default.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from types import MappingProxyType
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.config.values import Between, Members, OneOf, Option, Type
+
+if TYPE_CHECKING:
+    from blumfeld.config.kafka_config import Config
 
 OFFSET_RESET: Final = "share.auto.offset.reset"
 DEAD_LETTER_TOPIC: Final = "errors.deadletterqueue.topic.name"
@@ -229,3 +233,21 @@ BOUNDS = MappingProxyType(
     }
 )
 """The broker properties that limit each numeric group config."""
+
+
+def exceeded_bounds(config: Config, configs: Mapping[str, str]) -> dict[str, str]:
+    """Return the names of a group's configs that are out of bounds, each with the broker property that it violates."""
+    exceeded = {}
+    for name, text in configs.items():
+        minimum, maximum = BOUNDS.get(name, (None, None))
+        if minimum is not None and int(text) < config.int(minimum):
+            exceeded[name] = minimum
+        elif maximum is not None and int(text) > config.int(maximum):
+            exceeded[name] = maximum
+    return exceeded
+
+
+def within_bounds(config: Config, configs: Mapping[str, str]) -> dict[str, str]:
+    """Return a group's configs as they apply. The broker's bounds may have narrowed since they were stored."""
+    capped = {name: str(config.int(bound)) for name, bound in exceeded_bounds(config, configs).items()}
+    return {**configs, **capped}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from blumfeld.config.group_options import DEAD_LETTER_TOPIC
+from blumfeld.config.group_options import DEAD_LETTER_TOPIC, within_bounds
 
 if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
@@ -41,6 +41,7 @@ class ShareGroupLimits(NamedTuple):
 
         `has_queues` is True if the cluster's share.version supports dead letter queues.
         """
+        configs = within_bounds(config, configs)
 
         def number(name: str, default: str) -> int:
             override = configs.get(name)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.cluster.controller.config_messages import validate_value
 from blumfeld.cluster.controller.decision import NO_ERROR, ApiError
 from blumfeld.config.durations import milliseconds
-from blumfeld.config.group_options import BOUNDS, DEAD_LETTER_TOPIC, GROUP_OPTIONS, OFFSET_RESET
+from blumfeld.config.group_options import BOUNDS, DEAD_LETTER_TOPIC, GROUP_OPTIONS, OFFSET_RESET, exceeded_bounds
 from blumfeld.config.values import Option, Type, split_list
 from blumfeld.protocol.errors import ErrorCode
 
@@ -52,12 +52,9 @@ def validate_group(config: Config, name: str, configs: Mapping[str, str]) -> Api
             return _invalid_config(reason)
         if option.synonyms and option.type is Type.INT:
             values[option.name] = config.int(option.synonyms[0][0]) if text is None else int(text)
-    for name in configs:
-        limits = BOUNDS.get(name)
-        if limits is not None and limits.minimum is not None and values[name] < config.int(limits.minimum):
-            return _invalid_config(f"{name} must be greater than or equal to {limits.minimum}")
-        if limits is not None and limits.maximum is not None and values[name] > config.int(limits.maximum):
-            return _invalid_config(f"{name} must be less than or equal to {limits.maximum}")
+    for key, bound in exceeded_bounds(config, configs).items():
+        relation = "greater" if bound == BOUNDS[key].minimum else "less"
+        return _invalid_config(f"{key} must be {relation} than or equal to {bound}")
     for kind in ("consumer", "share", "streams"):
         session, heartbeat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"
         if values[session] <= values[heartbeat]:

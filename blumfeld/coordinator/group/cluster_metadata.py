@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
@@ -9,12 +10,16 @@ from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.coordinator.group.modern.metadata import Topic
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Sequence
 
     from blumfeld.cluster.metadata.delta import MetadataDelta
+    from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.metadata.topics import TopicImage
     from blumfeld.cluster.replica.replica_manager import ReplicaManager
+    from blumfeld.config.kafka_config import Config
 
+
+_log = logging.getLogger(__name__)
 
 _NO_CONFIGS: Mapping[str, str] = {}
 
@@ -22,7 +27,8 @@ _NO_CONFIGS: Mapping[str, str] = {}
 class ImageMetadata:
     """The group coordinator's view of the replica manager's current metadata image."""
 
-    def __init__(self, replicas: ReplicaManager) -> None:
+    def __init__(self, replicas: ReplicaManager, config: Config) -> None:
+        self._config = config
         self._replicas = replicas
 
     @property
@@ -50,7 +56,30 @@ class ImageMetadata:
 
     def configs(self, group_id: str) -> Mapping[str, str]:
         configs = self._replicas.image.configs
-        return configs.of(ConfigResource(ConfigResourceType.GROUP, group_id)) if configs.resources else _NO_CONFIGS
+        stored = configs.of(ConfigResource(ConfigResourceType.GROUP, group_id)) if configs.resources else _NO_CONFIGS
+        if not stored:
+            return stored
+        from blumfeld.config.group_options import within_bounds
+
+        return within_bounds(self._config, stored)
+
+    def warn_of_capped_configs(self, changed: Iterable[ConfigResource], image: MetadataImage) -> None:
+        """Log each config of the changed groups that is outside this broker's bounds."""
+        for resource in changed:
+            if resource.type != ConfigResourceType.GROUP:
+                continue
+            from blumfeld.config.group_options import exceeded_bounds
+
+            stored = image.configs.of(resource)
+            for name, bound in exceeded_bounds(self._config, stored).items():
+                _log.warning(
+                    "Group %r sets %s=%s, but gets %d because of the broker's %s. Change one of the two",
+                    resource.name,
+                    name,
+                    stored[name],
+                    self._config.int(bound),
+                    bound,
+                )
 
 
 def changed_topics(delta: MetadataDelta) -> set[str]:
