@@ -10,7 +10,7 @@ import runpy
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.env.unpatched import real_files
+from blumfeld.env.unpatched import real_files, wall_time
 from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.enums import accepts_enums
 
@@ -35,6 +35,10 @@ class Clients:
         self.bootstrap_servers = bootstrap_servers
         self._security = guard
         self._files = {} if guard is None else guard.client_files
+        self._kit_time_s: Callable[[], float] = wall_time
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {**vars(self), "_kit_time_s": wall_time}  # a cluster cannot be pickled
 
     def __repr__(self) -> str:
         return f"Clients({self.bootstrap_servers!r})"
@@ -80,7 +84,7 @@ class Clients:
 
         Args:
             name: The user that the token authenticates.
-            expires: The token's lifetime, in seconds or as a timedelta.
+            expires: The token's lifetime on the brokers' clock, in seconds or as a timedelta.
             scopes: One OAuth scope to include, or several.
 
         Returns:
@@ -94,7 +98,8 @@ class Clients:
         key = None if self._security is None else self._security.read_saved(KEY_FILE)
         if key is None:
             raise RuntimeError('this cluster does not accept tokens: start it with sasl="OAUTHBEARER"')
-        return sign(key, name, lifetime_s=arguments.seconds("expires", expires), scopes=arguments.names(scopes))
+        lifetime_s = arguments.seconds("expires", expires)
+        return sign(key, name, lifetime_s=lifetime_s, scopes=arguments.names(scopes), now_s=self._kit_time_s())
 
     @property
     def security(self) -> Mapping[str, str] | None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import secrets
 from base64 import b64decode
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from hmac import compare_digest
@@ -69,11 +69,13 @@ class Tokens(AbstractTokenProvider):
 '''
 
 
-def sign(key: str, name: str, *, lifetime_s: float = LIFETIME_S, scopes: Sequence[str] = ()) -> str:
-    """Return a JWT for the subject `name`, signed with the PEM private key `key`."""
+def sign(
+    key: str, name: str, *, lifetime_s: float = LIFETIME_S, scopes: Sequence[str] = (), now_s: float | None = None
+) -> str:
+    """Return a JWT for the subject `name`, signed with the PEM private key `key` at `now_s` or the real time."""
     import jwt
 
-    now = wall_time()
+    now = wall_time() if now_s is None else now_s
     claims: dict[str, Any] = {"iss": ISSUER, "aud": AUDIENCE, "sub": name, "iat": int(now), "exp": now + lifetime_s}
     if scopes:
         claims["scope"] = list(scopes)
@@ -86,6 +88,9 @@ class Issuer:
 
     `client` is the client ID in the client configuration files. The constructor raises StartError if PyJWT is not
     installed, and OSError if no port can be bound.
+
+    Attributes:
+        get_time_s: A function that returns the brokers' Unix time.
     """
 
     def __init__(self, security: ClusterSecurity, client: str = "alice") -> None:
@@ -94,7 +99,10 @@ class Issuer:
         except ImportError as error:
             raise StartError("--oauth requires PyJWT. Install it with: pip install 'pyjwt[crypto]>=2.7'") from error
         secret = (security.read_saved(SECRET_FILE) or secrets.token_urlsafe(24)).strip()
-        self._open = partial(_Server, key, secret, public)
+        self.client = client
+        self.get_time_s: Callable[[], float] = wall_time
+        self._key = key
+        self._open = partial(_Server, self.token, secret, public)
         self._server = self._open(int(security.read_saved(PORT_FILE) or 0))
         self._is_closed = False
         self.url = f"http://127.0.0.1:{self._server.server_port}/token"
@@ -112,6 +120,11 @@ class Issuer:
         }
         if security.mechanisms[0] == "OAUTHBEARER":
             self._configure_clients(security, client, secret)
+
+    def token(self, name: str, scopes: Sequence[str] = (), lifetime_s: float = LIFETIME_S) -> str:
+        """Return a token that is valid by the brokers' clock, and by the real one, which clients check."""
+        now_s = max(self.get_time_s(), wall_time())
+        return sign(self._key, name, lifetime_s=lifetime_s, scopes=scopes, now_s=now_s)
 
     def _configure_clients(self, security: ClusterSecurity, client: str, secret: str) -> None:
         endpoint = {"sasl.oauthbearer.token.endpoint.url": self.url}
@@ -171,8 +184,8 @@ def _keys(saved_key: str | None) -> tuple[str, str]:
 class _Server(ThreadingHTTPServer):
     daemon_threads = True
 
-    def __init__(self, key: str, secret: str, public: str, port: int) -> None:
-        self.key, self.secret, self.public = key, secret, public
+    def __init__(self, issue: Callable[[str, Sequence[str]], str], secret: str, public: str, port: int) -> None:
+        self.issue, self.secret, self.public = issue, secret, public
         try:
             check_no_overlap(_HOSTS[0], port)
             super().__init__((_HOSTS[0], port), _Handler)
@@ -216,7 +229,7 @@ class _Handler(BaseHTTPRequestHandler):
         except _OAuthError as oauth_error:
             self._send_json(oauth_error.status, {"error": oauth_error.error, "error_description": str(oauth_error)})
             return
-        token = sign(self.server.key, name, scopes=form.get("scope", "").split())
+        token = self.server.issue(name, form.get("scope", "").split())
         self._send_json(200, {"access_token": token, "token_type": "Bearer", "expires_in": LIFETIME_S})
 
     def _is_local_request(self) -> bool:
