@@ -50,7 +50,7 @@ class ClassicMembers:
         if self._shard.config.consumer_migration_policy == "disabled":
             return join.reject(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
         member_id = request.member_id or uuid_to_text(self._shard.entropy.uuid())
-        if len(group.members) >= self._shard.config.consumer_max_size and member_id not in group.members:
+        if not group.has_room_for(member_id, request.group_instance_id, self._shard.config.consumer_max_size):
             return join.reject(ErrorCode.GROUP_MAX_SIZE_REACHED)
         if request.protocol_type != PROTOCOL_TYPE or not _is_supported(group, join):
             return join.reject(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)

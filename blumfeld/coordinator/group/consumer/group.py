@@ -123,6 +123,10 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         member_id = None if instance_id is None else self.static_members.get(instance_id)
         return None if member_id is None else self.members.get(member_id)
 
+    def has_room_for(self, member_id: str, instance_id: str | None, max_size: int) -> bool:
+        """Return whether the size limit admits a member. A static member that restarts takes its previous place."""
+        return len(self.members) < max_size or member_id in self.members or self.static_member(instance_id) is not None
+
     def target_of(self, member: ConsumerMember) -> Assignment:
         """Return a member's target assignment. A static member inherits the target of the member that it replaces."""
         member_id = member.member_id
