@@ -16,7 +16,14 @@ import socket
 from collections.abc import Awaitable, Iterable
 from typing import TYPE_CHECKING, TypeVar
 
-from blumfeld.config.listeners import Endpoint, is_loopback, is_wildcard_address, parse_bootstrap, parse_voters
+from blumfeld.config.listeners import (
+    Endpoint,
+    controllers_listener,
+    is_loopback,
+    is_wildcard_address,
+    parse_bootstrap,
+    parse_voters,
+)
 from blumfeld.env.resolver import is_ip_address
 from blumfeld.node.errors import StartError
 
@@ -39,6 +46,21 @@ LOOKUP_TIMEOUT_S = 2.0
 def with_advertised_host(endpoints: Iterable[Endpoint], host: str) -> tuple[Endpoint, ...]:
     """Return the endpoints with each wildcard address replaced by `host`."""
     return tuple(end._replace(host=host) if is_wildcard_address(end.host) else end for end in endpoints)
+
+
+def with_voter_address(endpoints: tuple[Endpoint, ...], config: Config, node_id: int) -> tuple[Endpoint, ...]:
+    """Give the first controller listener this node's address in `controller.quorum.voters`, if it has no host.
+
+    The other nodes already use that address, whereas the host's own name may be unknown to them (KAFKA-20380).
+    """
+    voter = next((voter for voter in parse_voters(config) if voter.id == node_id), None)
+    if voter is None or not voter.port or is_wildcard_address(voter.host):
+        return endpoints
+    first, _ = controllers_listener(config)
+    return tuple(
+        end._replace(host=voter.host, port=voter.port) if end.name == first and is_wildcard_address(end.host) else end
+        for end in endpoints
+    )
 
 
 async def own_host(config: Config, listeners: Listeners, names: Resolver) -> str:

@@ -14,8 +14,11 @@ from blumfeld.node.advertised_addresses import (
     is_own_quorum,
     own_host,
     with_advertised_host,
+    with_voter_address,
 )
 from blumfeld.node.errors import StartError
+from blumfeld.protocol.keys import ApiKey
+from tests.helpers.simulated_broker import simulated_broker
 from tests.launch.network.fake_names import KnownNames
 
 EVERYWHERE = "listeners=PLAINTEXT://:9092,CONTROLLER://:9093"
@@ -145,3 +148,36 @@ async def test_loopback_broker_is_accepted_with_local_or_fenced_peers() -> None:
     others = [broker(2, "localhost", 9192), broker(3, "kafka-1", 9292), broker(4, "kafka-2", fenced=True)]
     cluster = ClusterImage({b.id: b for b in others}, {2: controller(2, "kafka-1")})
     await check_broker_reachable(cluster, 1, RegisteredEndpoint("PLAINTEXT", "127.0.0.1", 9092, 0), names)
+
+
+@pytest.mark.parametrize(
+    ("settings", "expected"),
+    [
+        ([], ["CONTROLLER://kafka-2:9093"]),
+        (["listeners=PLAINTEXT://:9092,CONTROLLER://0.0.0.0:1"], ["CONTROLLER://kafka-2:9093"]),
+        (["listeners=PLAINTEXT://:9092,CONTROLLER://bound:1"], ["CONTROLLER://bound:1"]),
+        (["advertised.listeners=CONTROLLER://advertised:1"], ["CONTROLLER://advertised:1"]),
+        (["controller.quorum.voters="], ["CONTROLLER://:9093"]),
+        (["controller.quorum.voters=2@kafka-2:0"], ["CONTROLLER://:9093"]),
+        (["controller.quorum.voters=2@0.0.0.0:1"], ["CONTROLLER://:9093"]),
+        (
+            ["listeners=PLAINTEXT://:9092,OTHER://:1,CONTROLLER://:2", "controller.listener.names=CONTROLLER,OTHER"],
+            ["OTHER://:1", "CONTROLLER://kafka-2:9093"],
+        ),
+    ],
+)
+def test_voter_address_replaces_only_the_first_controller_listener_without_a_host(settings, expected) -> None:
+    config = load(settings=[CONTROLLER, EVERYWHERE, VOTERS, *settings])
+    endpoints = with_voter_address(parse_listeners(config).controller_advertised, config, 2)
+    assert [str(end) for end in endpoints] == expected
+
+
+def test_controller_describes_itself_with_its_voter_address() -> None:
+    properties = {
+        "listeners": "PLAINTEXT://:9092,CONTROLLER://:9093",
+        "controller.quorum.voters": "1@localhost:19093",
+        "controller.quorum.bootstrap.servers": "",
+    }
+    with simulated_broker(properties) as broker:
+        response = broker.run(broker.require(ApiKey.DESCRIBE_CLUSTER, {"endpoint_type": 2}, listener="CONTROLLER"))
+    assert [(node.host, node.port) for node in response.brokers] == [("localhost", 19093)]
