@@ -183,11 +183,11 @@ class _Declarations:
         def lookup(path: str, key: str) -> str:
             if not path:
                 raise LookupError(f"the path is missing; write ${{{name}:PATH:KEY}}")
-            if roots:
-                path = os.path.normpath(path)
-                if not any(PurePath(path).is_relative_to(root) for root in roots):
-                    raise LookupError(f"{path} is outside the paths listed in {limit}")
             try:
+                if roots:
+                    path = os.path.normpath(path)
+                    if not any(_is_inside(path, root) for root in roots):
+                        raise LookupError(f"{path} is outside the paths listed in {limit}")
                 return read(path, key)
             except OSError as error:
                 raise LookupError(f"cannot read {error.filename or path}: {error.strerror}") from error
@@ -222,6 +222,12 @@ class _Declarations:
         if not all(os.path.isabs(root) and os.path.exists(root) for root in roots):
             raise self._error(limit, "a comma-separated list of absolute paths that exist")
         return [os.path.normpath(root) for root in roots]
+
+
+def _is_inside(path: str, root: str) -> bool:
+    """Return whether `path` is in `root`, either as written or after resolving symbolic links."""
+    real_path, real_root = os.path.realpath(path), os.path.realpath(root)
+    return PurePath(path).is_relative_to(root) or PurePath(real_path).is_relative_to(real_root)
 
 
 def _read_property(path: str, key: str) -> str:

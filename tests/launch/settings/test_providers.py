@@ -158,3 +158,17 @@ def test_system_properties_are_expanded_in_a_jaas_file(tmp_path: Path, encoding:
 def test_system_properties_are_parsed_from_java_options() -> None:
     environment = {"JAVA_TOOL_OPTIONS": "-Da=0 -Dz=9", "KAFKA_OPTS": """-Xmx1g -Da=1 -Db="2 3" '-Dc=4 5' -Dd==x -De="""}
     assert system_properties(environment) == {"a": "1", "b": "2 3", "c": "4 5", "d": "=x", "e": "", "z": "9"}
+
+
+@pytest.mark.parametrize("placeholder", ["${f:DIR/users.properties:sam}", "${d:DIR:sam}"])
+@pytest.mark.parametrize(
+    ("allowed", "used"),
+    [("link", "secrets"), ("secrets", "link"), ("link", "link"), ("secrets", "secrets/outside")],
+)
+def test_allowed_paths_accept_symbolic_links(secrets: Path, placeholder: str, allowed: str, used: str) -> None:
+    root = secrets.parent
+    (root / "link").symlink_to(secrets)
+    (secrets / "outside").symlink_to(root / "secrets-other")
+    limits = {f"config.providers.{name}.param.allowed.paths": str(root / allowed) for name in "fd"}
+    config = with_password(placeholder.replace("DIR", str(root / used)), {**DECLARED, **limits})
+    assert accepts_password(config, "sam", SECRET)
