@@ -4,6 +4,9 @@ A member first revokes the tasks that are not in its target (UnrevokedTasks). Af
 gets the target epoch and each target task that is available. It then waits until other members have revoked its
 remaining target tasks (UnreleasedTasks). Once it has all of its target tasks, it is Stable.
 
+An active task that stays with its member as a standby gets that role in the response that revokes it. Kafka Streams
+then keeps the task's state stores open.
+
 A member cannot get an active task while another member has it as an active task. In addition, a member never gets a
 task that another thread of its process has in any role, because the threads share the task's state directory.
 """
@@ -93,6 +96,10 @@ def _next_step(
         ordered(warmup.revoked),
     )
     if not revoked.is_empty and (reported is None or reported.has_any_of(revoked)):
+        demoted = {
+            name: [p for p in indexes if p in revoked.active.get(name, ())] for name, indexes in standby.added.items()
+        }
+        kept = kept._replace(standby=_merge(kept.standby, demoted))
         return member.moved_to(own_epoch, MemberState.UNREVOKED_TASKS, kept, revoked)
     has_unreleased = active.has_unreleased or standby.has_unreleased or warmup.has_unreleased
     current = Owned(

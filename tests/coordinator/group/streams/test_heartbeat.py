@@ -182,6 +182,22 @@ def test_standby_tasks_go_to_other_processes() -> None:
     assert world.machine.streams.get_or_raise("g").standby_owners == {}
 
 
+def test_active_task_becomes_a_standby_in_the_response_that_revokes_it() -> None:
+    world = world_with(num_standby_replicas=1)
+    world.topics.put("g-counts", 4)
+    ada, bob = Member(world, "ada", STATEFUL), Member(world, "bob", STATEFUL)
+    ada.join()
+    bob.join()
+    ada.heartbeat()
+    assert ada.active == {"0": [0, 1]}
+    assert ada.standby == {"0": [2, 3]}
+    bob.heartbeat()
+    assert bob.active == {}, "ada has not acknowledged the revocation"
+    ada.heartbeat()
+    bob.heartbeat()
+    assert bob.active == {"0": [2, 3]}
+
+
 def test_threads_of_one_process_share_no_task() -> None:
     world = world_with(num_standby_replicas=1)
     world.topics.put("g-counts", 4)
