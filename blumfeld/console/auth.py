@@ -5,6 +5,8 @@ Invariants:
 - Scripts, frames and forms of other sites, including other ports of this host, are rejected.
 - Without a password, the Host header must be `localhost` or an IP address, which prevents DNS rebinding. With a
   password any host name is allowed, because a page that uses DNS rebinding has no session cookie.
+- With a password, `Sec-Fetch-Site: same-origin` replaces the comparison of Origin with Host, which a proxy may have
+  rewritten. Without one, that comparison is all that stops DNS rebinding through such a proxy.
 """
 
 from __future__ import annotations
@@ -64,6 +66,8 @@ class Authenticator:
                 f"The host name {host!r} is not allowed. Open the console as localhost or by IP address, or "
                 "start it with a password to allow any host name."
             )
+        if self.has_password and headers.get("sec-fetch-site") == "same-origin":
+            return ""
         if is_cross_site(method, headers):
             return "Cross-site requests are not allowed. Open the console directly and try again."
         return ""

@@ -63,6 +63,14 @@ def test_any_host_name_is_accepted_if_a_password_is_set() -> None:
     assert door.check_origin("POST", {"host": "kafka.test", "origin": "https://evil.example"}) != ""
 
 
+@pytest.mark.parametrize("password", ["", "secret"])
+@pytest.mark.parametrize("site", ["same-origin", "same-site", "cross-site", "none", None])
+def test_behind_a_proxy_that_replaces_the_host_a_form_needs_a_password_and_the_same_origin(password, site):
+    headers = {"host": HOST, "origin": "https://kafka.test", **({"sec-fetch-site": site} if site else {})}
+    is_answered = made(password)[0].check_origin("POST", headers) == ""
+    assert is_answered == (password != "" and site == "same-origin")
+
+
 def test_session_cookies_expire_and_cannot_be_forged() -> None:
     door, clock = made("secret")
     cookie = door.create_session()
