@@ -121,7 +121,7 @@ class RealNetwork:
         receive_buffer: int = SYSTEM_DEFAULT,
     ) -> Listener:
         # With port 0, bind only one address: each socket would otherwise get a different port.
-        addresses = await self.names.addresses(host) if host else ["0.0.0.0"] if port == 0 else None  # noqa: S104
+        addresses = await self._usable_addresses(host) if host else ["0.0.0.0"] if port == 0 else None  # noqa: S104
         if addresses is not None and port == 0:
             addresses = sorted(addresses, key=lambda address: ":" in address)[:1]
         own = self._ipv6_wildcards.get(port)
@@ -156,11 +156,18 @@ class RealNetwork:
         phase = "resolve"
         try:
             async with asyncio.timeout(timeout):
-                addresses = await self.names.addresses(host)
+                addresses = await self._usable_addresses(host)
                 phase = "answer"
                 return await _connect_to_any(addresses, host, port, protocol_factory, tls)
         except TimeoutError:
             raise TimeoutError(f"{host} did not {phase} within {timeout:g} s") from None
+
+    async def _usable_addresses(self, host: str) -> list[str]:
+        """Resolve `host`. A hosts file can list `::1` although IPv6 is disabled; use the other addresses then."""
+        addresses = await self.names.addresses(host)
+        if len(addresses) > 1 and "::1" in addresses and not self.names.is_local_address("::1"):
+            return [address for address in addresses if address != "::1"]
+        return addresses
 
 
 async def _connect_to_any(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from itertools import pairwise
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -178,3 +179,25 @@ def test_listener_sets_the_receive_buffer_of_accepted_sockets(loop: str) -> None
     run = pytest.importorskip(loop).run
     small, large = run(kept(30_000)), run(kept(60_000))
     assert large == 2 * small
+
+
+@pytest.mark.parametrize(
+    ("resolved", "has_ipv6", "used"),
+    [
+        (["::1", "127.0.0.1"], True, ["::1", "127.0.0.1"]),
+        (["::1", "127.0.0.1"], False, ["127.0.0.1"]),
+        (["::1"], False, ["::1"]),  # the system then names the cause
+    ],
+)
+async def test_the_ipv6_address_of_localhost_is_skipped_if_ipv6_is_disabled(monkeypatch, resolved, has_ipv6, used):
+    network, port = RealNetwork(), free_port("127.0.0.1")
+    network.names = Mock(addresses=AsyncMock(return_value=resolved), is_local_address=lambda _: has_ipv6)
+    loop = Mock(create_server=AsyncMock(side_effect=PermissionError))
+    loop.create_connection = AsyncMock(side_effect=ConnectionRefusedError)
+    monkeypatch.setattr("blumfeld.env.net.asyncio", Mock(get_running_loop=lambda: loop, timeout=asyncio.timeout))
+    with pytest.raises(PermissionError):
+        await network.listen("localhost", port, asyncio.Protocol)
+    assert loop.create_server.call_args.args[1] == used
+    with pytest.raises(ConnectionRefusedError):
+        await network.connect("localhost", port, asyncio.Protocol, 60)
+    assert [call.args[1] for call in loop.create_connection.call_args_list] == used
