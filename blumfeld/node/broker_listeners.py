@@ -14,7 +14,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING
 
-from blumfeld.config.kafka_config import Source
+from blumfeld.config.kafka_config import PLAN, Source
 from blumfeld.config.values import ConfigError
 from blumfeld.node.errors import StartError
 
@@ -26,6 +26,11 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld")
 
 
+def has_default_listeners(config: Config) -> bool:
+    """Return whether Blumfeld has generated the static `listeners`, and the user has chosen at most the port."""
+    return {setting.origin for setting in config.settings("listeners")} - {"--port"} == {PLAN}
+
+
 class BrokerListeners:
     """The manager of a broker's open listeners, which opens and closes them as the config changes.
 
@@ -35,6 +40,8 @@ class BrokerListeners:
         controller_ports: The ports of this node's controller listeners.
         open_listener: Binds a listener that queues requests until serving starts. Raises StartError and ConfigError.
         on_changed: Called after a dynamic change has opened or closed listeners.
+        has_ip_rules: Returns whether the broker has an authorizer or a limit per IP address. Those can name 127.0.0.1,
+            so the default listener then does not accept `::1`.
     """
 
     def __init__(
@@ -44,12 +51,16 @@ class BrokerListeners:
         controller_ports: Sequence[int],
         open_listener: Callable[[Endpoint, Config], Awaitable[Listener]],
         on_changed: Callable[[], None],
+        has_ip_rules: Callable[[], bool],
     ) -> None:
         self._static = static
         self._configured = configured
         self._controller_ports = controller_ports
         self._open_listener = open_listener
         self._on_changed = on_changed
+        self._default = configured[0] if has_default_listeners(static) else None
+        self._has_ip_rules = has_ip_rules
+        self._had_ip_rules = False  # when the loopback addresses were last assigned
         self._open: dict[Endpoint, Listener] = {}
         self.serving: list[Listener] = []
         """The open listeners in the configured order. The list is updated in place."""
@@ -103,6 +114,14 @@ class BrokerListeners:
                 )
         self._schedule()
 
+    def limits_changed(self) -> None:
+        """Open or close the default listener's `::1` socket if the result of `has_ip_rules` has changed."""
+        if self._are_loopbacks_outdated():
+            self._schedule()
+
+    def _are_loopbacks_outdated(self) -> bool:
+        return self._default is not None and self._has_ip_rules() != self._had_ip_rules
+
     async def stop(self) -> None:
         """Close all listeners."""
         self._follows = False
@@ -113,15 +132,20 @@ class BrokerListeners:
 
     def _schedule(self) -> None:
         is_idle = self._task is None or self._task.done()
-        if self._follows and is_idle and self._desired != tuple(self._open):
+        if self._follows and is_idle and (self._desired != tuple(self._open) or self._are_loopbacks_outdated()):
             self._task = asyncio.get_running_loop().create_task(self._apply_changes())
 
     async def _apply_changes(self) -> None:
-        applied = None
-        while self._follows and applied != self._desired:
-            applied = self._desired
-            await self._apply(applied)
-            self._on_changed()
+        applied = tuple(self._open)
+        while self._follows:
+            if applied != self._desired:
+                applied = self._desired
+                await self._apply(applied)
+                self._on_changed()
+            elif self._are_loopbacks_outdated():
+                await self._assign_loopbacks(applied)
+            else:
+                return
 
     async def _apply(self, desired: tuple[Endpoint, ...]) -> None:
         closed = {endpoint.name: endpoint for endpoint in self._open if endpoint not in desired}
@@ -138,11 +162,13 @@ class BrokerListeners:
         await self._assign_loopbacks(desired)
 
     async def _assign_loopbacks(self, desired: tuple[Endpoint, ...]) -> None:
-        """Let each wildcard listener accept the other IP family's loopback address, unless its port is shared."""
+        """Let a wildcard or default listener accept the other family's loopback address, unless its port is shared."""
         ports = [*self._controller_ports, *(listener.port for listener in self.serving)]
         ports += [endpoint.port for endpoint in desired if endpoint not in self._open]
-        for listener in self.serving:
-            await listener.accept_other_loopback(ports.count(listener.port) == 1)
+        self._had_ip_rules = self._has_ip_rules()
+        default = None if self._had_ip_rules else self._default
+        for endpoint, listener in self._open.items():
+            await listener.accept_other_loopback(ports.count(listener.port) == 1, is_default=endpoint == default)
 
     async def _try_add(self, endpoint: Endpoint) -> bool:
         try:

@@ -28,12 +28,13 @@ _claims: deque[int] = deque()
 def free_port(host: str, taken: set[int] | None = None) -> int:
     """Return a free port on `host`.
 
-    Ports in `taken` and ports that a Blumfeld process has reserved are skipped. Raises OSError if no port is found.
+    Ports in `taken` and ports that a Blumfeld process has reserved are skipped. So are ports that are in use on `::1`,
+    where clients of `localhost` would reach the other program. Raises OSError if no port is found.
     """
     entropy = SystemEntropy()
     for _ in range(MAX_ATTEMPTS):
         port = FIRST_PORT + entropy.randrange(LAST_PORT - FIRST_PORT + 1)
-        if (taken is None or port not in taken) and is_free(host, port) and _claim(port):
+        if (taken is None or port not in taken) and is_free(host, port) and not _is_used_on_ipv6(port) and _claim(port):
             return port
     raise OSError(f"No free port found on {host} between {FIRST_PORT} and {LAST_PORT}")
 
@@ -54,6 +55,11 @@ def bind_error(host: str, port: int) -> OSError | None:
     except OSError as error:
         return error
     return None
+
+
+def _is_used_on_ipv6(port: int) -> bool:
+    error = bind_error("::1", port)
+    return error is not None and error.errno == errno.EADDRINUSE  # other errors mean that IPv6 is disabled
 
 
 def _claim(port: int) -> bool:

@@ -59,6 +59,12 @@ class ConnectionLimits:
         """Return the number of open connections."""
         return len(self._admitted)
 
+    @property
+    def has_ip_limits(self) -> bool:
+        """Whether the number or the rate of connections is limited per IP address."""
+        limits_number = bool(self._overrides) or self._max_per_host != BROKER_OPTIONS[_PER_HOST].default
+        return limits_number or (self.rates is not None and self.rates.has_ip_quotas)
+
     def configure(self, config: Config) -> None:
         """Apply new limits to future connections. Raise ConfigError if they are invalid."""
         overrides = _overrides(config.str(_OVERRIDES), config.origin(_OVERRIDES))

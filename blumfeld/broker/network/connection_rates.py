@@ -47,6 +47,10 @@ class ConnectionRates:
         self._limit: float | None = None
         self._quotas: dict[str | None, float] = {}
 
+    @property
+    def has_ip_quotas(self) -> bool:
+        return bool(self._quotas)
+
     def configure(self, limit: int | None, by_listener: Mapping[str, int]) -> None:
         """Set the broker-wide limit (None for unlimited) and the per-listener limits."""
         self._limit, self._limits = limit, by_listener

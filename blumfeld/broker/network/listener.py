@@ -6,6 +6,9 @@ begins. Limits that span listeners are in `connection_limits.py`.
 Apache Kafka accepts both IP families on a wildcard address. Here `0.0.0.0` and `[::]` add only the other family's
 loopback address, so that `localhost` always works and no further external address is exposed.
 
+The default listener on 127.0.0.1 adds `::1` too. It treats both ends of such a connection as 127.0.0.1, so the
+advertised address and a client's host do not depend on which address of `localhost` the client tried first.
+
 The listener uses `socket.request.max.bytes`, `connections.max.idle.ms`, `socket.listen.backlog.size` and
 `socket.receive.buffer.bytes`.
 """
@@ -40,6 +43,8 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld")
 
 _ANY_IPV4 = "0.0.0.0"  # noqa: S104  the configuration asks for it
+_IPV4_LOOPBACK = "127.0.0.1"
+_IPV6_LOOPBACK = "::1"
 RECEIVE_BUFFER_BYTES = 256 << 10
 """The size of the shared receive buffer. It fits several 64 KiB batches, which reduces reads and split frames."""
 WRITE_BUFFER_HIGH_BYTES = 1 << 20
@@ -66,10 +71,10 @@ s.
 
 
 def _other_loopback(host: str) -> str | None:
-    """Return the other IP family's loopback address if `host` is the wildcard of one family, and otherwise None."""
+    """Return the other IP family's loopback address if `host` is 127.0.0.1 or one family's wildcard, or else None."""
     if ":" in host and not host.strip("0:"):
-        return "127.0.0.1"
-    return "::1" if host == _ANY_IPV4 else None
+        return _IPV4_LOOPBACK
+    return _IPV6_LOOPBACK if host in (_ANY_IPV4, _IPV4_LOOPBACK) else None
 
 
 class Listener:
@@ -159,16 +164,20 @@ class Listener:
         """Bind the listener and start accepting connections. Raise OSError if binding fails."""
         # An empty host with port 0 binds only IPv4. Name that address, so that a restart binds the same one.
         self._socket = await self._bind(host if host or port else _ANY_IPV4, port)
-        await self.accept_other_loopback(self._wants_other_loopback)
+        await self._update_other_loopback()
 
-    async def accept_other_loopback(self, is_wanted: bool) -> None:
+    async def accept_other_loopback(self, is_wanted: bool, *, is_default: bool = False) -> None:
         """Start or stop accepting connections on the loopback address of the IP family that the listener does not bind.
 
-        The choice affects only a wildcard listener, and lasts across restarts. A failure to bind is only logged.
+        The choice affects only a wildcard listener or, with `is_default`, one on 127.0.0.1. It lasts across restarts.
+        A failure to bind is only logged.
         """
-        self._wants_other_loopback = is_wanted
+        self._wants_other_loopback = is_wanted and (is_default or self.host != _IPV4_LOOPBACK)
+        await self._update_other_loopback()
+
+    async def _update_other_loopback(self) -> None:
         address = _other_loopback(self.host)
-        if not is_wanted:
+        if not self._wants_other_loopback:
             await self._close_other_loopback()
         elif address is not None and self._other_loopback is None:
             try:
@@ -249,13 +258,18 @@ class Listener:
         return Peer(
             self._next_id,
             self.name,
-            str(remote[0]),
-            str(local[0]),
+            self._reported_host(str(remote[0])),
+            self._reported_host(str(local[0])),
             int(local[1]),
             principal,
             connection.mute,
             port=int(remote[1]),
         )
+
+    def _reported_host(self, address: str) -> str:
+        """Return the address under which the broker knows one end of a connection."""
+        is_alias = address == _IPV6_LOOPBACK and self._socket is not None and self._socket.host == _IPV4_LOOPBACK
+        return _IPV4_LOOPBACK if is_alias else address
 
     def _start_poller(self, transport: asyncio.Transport) -> None:
         if self.encryption is None and transport.get_extra_info("socket") is not None:
@@ -287,7 +301,7 @@ class Listener:
 
         Return False if a limit rejects the connection. An accepted connection counts until `release_slot` is called.
         """
-        host = str((transport.get_extra_info("peername") or ("", 0))[0])
+        host = self._reported_host(str((transport.get_extra_info("peername") or ("", 0))[0]))
         socket = transport.get_extra_info("socket")
         if socket is not None and is_reserved_descriptor(socket.fileno()) and not self._disable_poller():
             limit: str | None = "the open file limit (ulimit -n)"

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any
 import blumfeld
 from blumfeld.env.platform import system
 from blumfeld.env.unpatched import real_files, real_time, sleep
+from blumfeld.node.listed_brokers import list_each_other
 from blumfeld.node.ready_file import BANNER_MARKER, PROGRESS_MARKER, Ready
 
 if TYPE_CHECKING:
@@ -37,6 +38,8 @@ LOG_TAIL_LINES = 30
 MAX_LOG_BYTES = 4 << 20
 """The size limit of the log of a detached cluster, and of the supervisor's copy of each node's output."""
 KILL_TIMEOUT_S = 30.0
+LISTING_TIMEOUT_S = 5.0
+"""The maximum wait for ready brokers to list each other. An isolated broker, for example, is never listed."""
 CAN_FORK = system.CAN_FORK
 
 
@@ -273,6 +276,16 @@ class BrokerProcess:
                 return "".join(log.readlines()[-lines:]).rstrip("\n")
         except FileNotFoundError:
             return ""
+
+
+def wait_until_listed(processes: Mapping[int, BrokerProcess], is_cancelled: Callable[[], bool] = lambda: False) -> None:
+    """Wait a limited time until the metadata of each running broker lists the others. The keys are node IDs."""
+    deadline = real_time.monotonic() + LISTING_TIMEOUT_S
+    while real_time.monotonic() < deadline and not is_cancelled():
+        ready_files = {node_id: process.ready_file for node_id, process in processes.items() if process.is_running}
+        if list_each_other(ready_files):
+            return
+        sleep(POLL_S)
 
 
 def describe_exit(code: int, last_line: str) -> str | None:
