@@ -1,0 +1,175 @@
+"""An enum member means its value in every name, variable and config."""
+
+import inspect
+import re
+import sys
+from enum import Enum, StrEnum
+
+import jwt
+import pytest
+from confluent_kafka import Producer
+
+from blumfeld.testing import Clients, Cluster, ErrorCode, Kafka, OpenTransaction, SchemaRegistry, unique_name
+from blumfeld.testing.helpers import arguments
+from blumfeld.testing.helpers.enums import accepts_enums, without_enums
+from blumfeld.testing.simulation import World, simulated
+from tests.helpers.simulated_kafka import simulated_kafka
+
+KINDS = {
+    "mixin": lambda value: Enum("Name", {"MEMBER": value}, type=type(value)).MEMBER,
+    "plain": lambda value: Enum("Name", {"MEMBER": value}).MEMBER,
+}
+WITHOUT_DECORATOR = {
+    "Kafka.produce": "passes its topic to produce_messages",
+    "Kafka.wait_until": "takes only a description",
+    "OpenTransaction.__init__": "is not called by tests",
+    "World.log": "takes only a description",
+    "World.start": "passes its name to Universe.host, and its other arguments to the service",
+}
+
+
+@pytest.fixture(params=KINDS)
+def member(request):
+    """A function that returns an enum member with a given value."""
+    return KINDS[request.param]
+
+
+@pytest.fixture
+def client():
+    with simulated_kafka(registry=True) as kafka:
+        yield kafka
+
+
+def test_every_public_method_that_takes_a_name_converts_its_arguments():
+    unconverted = {
+        method.__qualname__
+        for kind in (Clients, Cluster, Kafka, OpenTransaction, SchemaRegistry, World)
+        for name, method in inspect.getmembers(kind, inspect.isfunction)
+        if name == "__init__" or not name.startswith("_")
+        for parameter in inspect.signature(method).parameters.values()
+        if re.search(r"\b(str|Configs|SeedSource)\b", str(parameter.annotation))
+        if not is_converting(inspect.unwrap(method, stop=is_converting))
+    }
+    assert unconverted == WITHOUT_DECORATOR.keys()
+
+
+def is_converting(function):
+    return function.__code__.co_filename == accepts_enums.__code__.co_filename
+
+
+def test_members_are_replaced_at_any_depth(member):
+    given = {member("a"): [(member(1),), {member("b")}, StrEnum("Name", "c").c]}
+    assert repr(without_enums(given)) == "{'a': [(1,), {'b'}, 'c']}"
+    assert arguments.configs({member("a"): [member(1), member("b")]}) == {"a": "1,b"}
+
+
+def test_other_arguments_are_not_copied():
+    cycle = []
+    cycle.append(cycle)
+    for argument in ({"a": [1, ("b",)]}, cycle, iter("a")):
+        assert without_enums(argument) is argument
+
+
+def test_topics_and_groups(client, member):
+    name = unique_name(member("orders"))
+    topic, group = member(name), member(f"{name}-group")
+    assert name.startswith("orders-")
+    assert client.topic(topic, config={member("cleanup.policy"): member("delete")}) == name
+    client.produce(topic, "tea", headers={member("reason"): "late"}, acks=member("all"))
+    assert client.consume(name)[0].headers == (("reason", b"late"),)
+    for read in (client.consume, client.offsets, client.leaders, client.isr, client.replicas, client.assert_produced):
+        assert read(topic) == read(name)
+    with pytest.raises(AssertionError, match=f"{name} has one record"):
+        client.assert_produced(topic, times=0)
+    with pytest.raises(AssertionError, match="has one record with header reason"):
+        client.assert_not_produced(topic, headers={member("reason"): "late"})
+
+    with client.transaction(member(name)) as transaction:
+        transaction.produce(topic, "coffee")
+        transaction.commit_offsets(group, {(topic, 0): 2})
+    assert transaction.transactional_id == name
+    assert client.committed(group) == client.committed(group.value) == {(name, 0): 2}
+    client.assert_committed(group, topic, 2)
+    client.assert_consumed(group, topic)
+    client.wait_until_consumed(group, topic)
+    client.delete_topic(topic)
+    assert name not in client.topics()
+
+
+def test_subjects_and_seeds(client, member):
+    name = unique_name()
+    subject = member(f"{name}-value")
+    client.seed({"topics": {member(name): {"records": ["7"]}}, "schemas": {subject: {"schema": '"int"'}}})
+    assert client.consume(name)[0].value == client.registry.encode(subject, 7)
+    client.registry.register(subject, '"long"', member("AVRO"))
+    assert client.registry.versions(subject) == [1, 2]
+    assert client.registry.schema(subject, member(1)) == '"int"'
+
+
+def test_a_record_value_is_still_the_symbol_with_its_name(client, member):
+    topic, value = client.topic(), {"state": member("other")}
+    state = {"name": "state", "type": {"type": "enum", "name": "State", "symbols": ["other", "MEMBER"]}}
+    client.registry.register(f"{topic}-value", {"type": "record", "name": "Order", "fields": [state]})
+    with client.transaction() as transaction:
+        transaction.produce(topic, value)
+    (record,) = client.assert_produced(topic, value, decode=True)
+    assert record.value == {"state": "MEMBER"}
+
+
+@simulated(brokers=1)
+async def test_the_simulation(world, member):
+    async def serve(argument):
+        received.append(argument)
+
+    received, name = [], member("orders")
+    service = world.start(name, serve, name)
+    await world.topic(name)
+    await world.produce(name, "tea")
+    assert [f"{record.topic}" for record in await world.consume(name)] == ["orders"]
+    assert f"{service.host.name}" == "orders"
+    assert world.services[name] is service
+    assert received[0] is name
+
+
+@pytest.mark.slow
+def test_a_header_name_as_confluent_kafka_writes_it(kafka, kafka_topic):
+    headers = {KINDS["mixin"]("reason"): "late"}
+    producer = Producer({"bootstrap.servers": kafka.bootstrap_servers})
+    producer.produce(kafka_topic, "tea", headers=headers)
+    producer.flush()
+    kafka.assert_produced(kafka_topic, headers=headers)
+
+
+@pytest.mark.slow
+def test_a_cluster(member):
+    seed, config = {"topics": [member("orders")]}, {member("num.partitions"): member(2)}
+    with Cluster(sasl=member("OAUTHBEARER"), user=member("bob"), seed=seed, config=config) as cluster:
+        assert len(cluster.kafka.leaders("orders")) == 2
+
+        for scopes in ("read", member("read"), iter([member("read")])):
+            token = cluster.clients.token(member("bob"), scopes=scopes)
+            claims = jwt.decode(token, options={"verify_signature": False})
+            assert claims["sub"] == "bob"
+            assert claims["scope"] == ["read"]
+
+        command = [sys.executable, "-c", "import os, sys; print(os.environ['A'], sys.argv[1])", member("c")]
+        with cluster.run(command, env={member("A"): member("b")}) as program:
+            program.wait()
+            assert program.output.split() == ["b", "c"]
+
+        cluster.snapshot(member("before"))
+        cluster.restore("before")
+
+
+@pytest.mark.slow
+def test_faults_and_requests_with_a_generator_of_apis(kafka_cluster):
+    cluster, member = kafka_cluster(2), KINDS["plain"]
+    topic, own = cluster.kafka.topic(partitions=2), member("blumfeld-testing")
+    by_name = Enum("Error", "NotLeaderOrFollowerException").NotLeaderOrFollowerException
+    for error in (ErrorCode.NOT_LEADER_OR_FOLLOWER, member("NOT_LEADER_OR_FOLLOWER"), by_name):
+        with cluster.fault(iter([member("produce")]), error=error, topic=member(topic), client_id=own, times=1):
+            for partition in (0, 1):
+                cluster.kafka.produce(topic, "tea", partition=partition)
+    requests = cluster.requests(api=iter(["produce"]), client_id=own, topic=member(topic))
+    assert {request.api for request in requests} == {"PRODUCE"}
+    assert [error for request in requests for error in request.errors] == ["NOT_LEADER_OR_FOLLOWER"] * 6
