@@ -537,11 +537,11 @@ class Partition:
         log = self.log
         self.confirmed_epoch = self.leader_epoch
         if len(records):
-            result = log.append_as_follower(records)
+            result = log.append_as_follower(records, self.leader_epoch)
             if result.error is ErrorCode.OFFSET_OUT_OF_RANGE and self._restart_at_straddling_batch(
                 records, leader_log_start
             ):
-                result = log.append_as_follower(records)
+                result = log.append_as_follower(records, self.leader_epoch)
             if result.error is not _NONE:
                 return result
         else:

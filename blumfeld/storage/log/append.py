@@ -314,19 +314,19 @@ def _update_producer_state(log: Log, segment: Segment, batches: list[RecordBatch
                 states.end_verification(batch)
 
 
-def append_as_follower(log: Log, records: Buffer, now_ms: int) -> AppendResult:
+def append_as_follower(log: Log, records: Buffer, leader_epoch: int, now_ms: int) -> AppendResult:
     """Append record batches that were fetched from the leader, keeping their offsets and epochs.
 
-    Only CRCs and offsets are validated, and an incomplete last batch is ignored. Failures are reported as an error code
-    in the result.
+    Only CRCs, offsets and leader epochs are validated, and an incomplete last batch is ignored. Failures are reported
+    as an error code in the result.
     """
     if log.log_dir.error is not None:
         return storage_error(log)
-    result = _append_plain_fetched(log, memoryview(records), now_ms)
+    result = _append_plain_fetched(log, memoryview(records), now_ms) if log.latest_epoch <= leader_epoch else None
     if result is not None:
         return result
     try:
-        batches, size = _split_fetched(log, records)
+        batches, size = _split_fetched(log, records, leader_epoch)
         if not batches:
             return AppendResult(ErrorCode.NONE, log_start_offset=log.log_start_offset)
         staged = _stage_fetched(log, batches)
@@ -399,8 +399,12 @@ def _append_plain_fetched(log: Log, records: memoryview, now_ms: int) -> AppendR
     return AppendResult(ErrorCode.NONE, first, expected - 1, -1, log.log_start_offset)
 
 
-def _split_fetched(log: Log, records: Buffer) -> tuple[list[RecordBatch], int]:
-    """Return the complete fetched batches and their total size, after checking their CRCs and offsets."""
+def _split_fetched(log: Log, records: Buffer, leader_epoch: int) -> tuple[list[RecordBatch], int]:
+    """Return the complete fetched batches and their total size, after checking their CRCs and offsets.
+
+    The result ends before a batch whose epoch is above `leader_epoch`. An Apache Kafka leader that is replaced while it
+    sends a response can send its successor's batches, which need not continue this log (KAFKA-18723).
+    """
     batches: list[RecordBatch] = []
     position, expected = 0, log.log_end_offset
     while position < len(records):
@@ -419,6 +423,14 @@ def _split_fetched(log: Log, records: Buffer) -> tuple[list[RecordBatch], int]:
         if batch.base_offset < expected or batch.last_offset_delta < 0:
             raise AppendRejected(
                 ErrorCode.OFFSET_OUT_OF_RANGE, f"fetched {batch}, but expected an offset of at least {expected}"
+            )
+        if batch.leader_epoch > leader_epoch:
+            if batches:
+                break
+            raise AppendRejected(
+                ErrorCode.CORRUPT_MESSAGE,
+                f"the fetched batch at offset {batch.base_offset} has leader epoch {batch.leader_epoch}, but the "
+                f"partition's leader epoch is {leader_epoch}",
             )
         batches.append(batch)
         expected = batch.next_offset

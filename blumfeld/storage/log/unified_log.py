@@ -66,6 +66,7 @@ _pack_start: Final = Struct(">qii").pack_into
 _NONE: Final = ErrorCode.NONE
 FUTURE: Final = "-future"
 """The directory name suffix of a future log, which will replace a log in another log directory."""
+MAX_LEADER_EPOCH: Final = 0x7FFFFFFF
 
 
 class Log:
@@ -424,12 +425,13 @@ class Log:
             with suppress(OSError):  # The next append reports the error.
                 self.active.data.use().is_cached(self.active.size - 1, 1)
 
-    def append_as_follower(self, records: Buffer) -> AppendResult:
+    def append_as_follower(self, records: Buffer, leader_epoch: int = MAX_LEADER_EPOCH) -> AppendResult:
         """Append batches that were fetched from the leader, without modifying them. Ignore an incomplete last batch.
 
-        The result is OFFSET_OUT_OF_RANGE if the batches start below the log end offset.
+        The result is OFFSET_OUT_OF_RANGE if the batches start below the log end offset. The append stops before a batch
+        whose epoch is above `leader_epoch`, and the result is CORRUPT_MESSAGE if that is the first batch.
         """
-        return append.append_as_follower(self, records, self.log_dir.clock.time_ms())
+        return append.append_as_follower(self, records, leader_epoch, self.log_dir.clock.time_ms())
 
     def assign_epoch(self, leader_epoch: int, start_offset: int) -> None:
         """Record that `leader_epoch` starts at `start_offset`."""

@@ -7,6 +7,7 @@ import pytest
 from blumfeld.cluster.replica.follower_fetch_state import FollowerFetchState
 from blumfeld.cluster.replica.replica_fetcher_manager import FetchOptions
 from blumfeld.concurrency import budgets
+from blumfeld.protocol.batch import LEADER_EPOCH_AT
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchResponse
 from blumfeld.storage.log.log_config import LogConfig
@@ -639,9 +640,37 @@ def test_strays_are_deleted(world: FakeCluster) -> None:
     assert [log.topic for log in world[2].logs.logs()] == ["t"]
 
 
-@pytest.mark.parametrize("elections", [0, 3], ids=["future-epoch", "past-epoch"])
+@pytest.mark.parametrize("valid_batches", [0, 1, 2])
+def test_follower_stops_before_a_batch_of_a_later_leader_epoch(
+    world: FakeCluster, caplog: pytest.LogCaptureFixture, valid_batches: int
+) -> None:
+    world.create_topic([1, 2])
+    segment, positions = world[1].partition().log.active, []
+    for value in "abc":
+        positions.append(segment.size)
+        world[1].produce(value)
+    epoch_position = positions[valid_batches] + LEADER_EPOCH_AT
+    segment.data.use().write_at(epoch_position, (1).to_bytes(4))
+
+    for _ in range(4):
+        world[2].fetch(world[1])
+        assert world[2].partition().log_end_offset == valid_batches
+        world.clock.advance(ms=1000)
+    assert caplog.text.count("has leader epoch 1, but the partition's leader epoch is 0") == 1
+
+    # Replication resumes once the leader sends the batch of its own epoch.
+    segment.data.use().write_at(epoch_position, (0).to_bytes(4))
+    world[2].fetch(world[1], times=2)
+    assert bytes_of(world, 2) == bytes_of(world, 1)
+
+
+@pytest.mark.parametrize(
+    ("elections", "cause"),
+    [(0, "has leader epoch 2, but"), (3, "a batch at or after offset 1 has a wrong leader epoch")],
+    ids=["future-epoch", "past-epoch"],
+)
 def test_corrupt_leader_epoch_is_logged_and_fixed_by_the_next_leader(
-    world: FakeCluster, caplog: pytest.LogCaptureFixture, elections: int
+    world: FakeCluster, caplog: pytest.LogCaptureFixture, elections: int, cause: str
 ) -> None:
     world.create_topic([1, 2, 3])
     world[1].produce("a")
@@ -652,6 +681,8 @@ def test_corrupt_leader_epoch_is_logged_and_fixed_by_the_next_leader(
     for _ in range(elections):
         world.elect(1, [1, 3])
     segment.data.use().write_at(position + 15, b"\x02")
+    if not elections:  # A follower rejects a future epoch, but may have stored one under an earlier release.
+        world[2].partition().log.append_as_follower(bytes_of(world, 1))
 
     def follow(leader: int) -> None:
         for _ in range(20):
@@ -663,7 +694,7 @@ def test_corrupt_leader_epoch_is_logged_and_fixed_by_the_next_leader(
     with caplog.at_level("INFO"):
         follow(1)
     assert caplog.text.count("from log end offset 2 to offset 1") == 1
-    assert caplog.text.count("a batch at or after offset 1 has a wrong leader epoch") == 1
+    assert caplog.text.count(cause) == 1
     world.elect(3, [3])
     follow(3)
     assert bytes_of(world, 2) == bytes_of(world, 3)
