@@ -104,7 +104,7 @@ class Peer:
         local_host: str,
         local_port: int,
         principal: Principal = ANONYMOUS,
-        mute: Callable[[float], None] = _no_mute,
+        mute: Callable[[float], Pause | None] = _no_mute,
         port: int = 0,
     ) -> None:
         self.connection_id = connection_id
@@ -240,6 +240,13 @@ class Pause(PendingResponse):
     def __init__(self, seconds: float) -> None:
         super().__init__(0, 0, allows_pipelining=False)
         self.wait_for(asyncio.sleep(seconds))
+
+    def end(self) -> None:
+        """End the pause early."""
+        self._parts = []
+        sleeping, self._future = self._future, None
+        if sleeping is not None:
+            sleeping.cancel()  # runs the callbacks of `when_done`
 
 
 def _retrieve(future: asyncio.Future[AnyResponse | None]) -> None:

@@ -263,6 +263,11 @@ class QuotaEnforcement(Middleware):
 def throttle_response(context: Context, response: AnyResponse | None, wait_ms: int) -> AnyResponse | None:
     """Mute the connection for `wait_ms` and return the response with its throttle time set."""
     context.peer.mute(wait_ms / MS)
+    return with_throttle_time(context, response, wait_ms)
+
+
+def with_throttle_time(context: Context, response: AnyResponse | None, wait_ms: int) -> AnyResponse | None:
+    """Return the response with its throttle time set, if it has that field."""
     if isinstance(response, EncodedResponse):
         return response.throttled(context.api_version, min(wait_ms, _MAX_INT))
     if response is not None and hasattr(response, "throttle_time_ms"):

@@ -292,8 +292,8 @@ class Connection(asyncio.BufferedProtocol):
             if self._reading and not self._transport.is_closing():
                 self._stop_reading()
 
-    def mute(self, seconds: float) -> None:
-        """Delay the start of later requests by `seconds`.
+    def mute(self, seconds: float) -> Pause | None:
+        """Delay the start of later requests by `seconds`, and return the pause if there is one.
 
         Responses to earlier requests are still sent, and a client disconnect is still detected.
         """
@@ -301,6 +301,8 @@ class Connection(asyncio.BufferedProtocol):
             pause = Pause(seconds)
             self._replies.append(pause)
             pause.when_done(self._completed)
+            return pause
+        return None
 
     def abort(self) -> None:
         """Close the connection immediately and discard unsent data."""

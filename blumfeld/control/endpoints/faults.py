@@ -115,3 +115,8 @@ def remove(node: Node, *, id: str | None = None) -> list[dict[str, Any]]:  # noq
         injector.remove(fault_id) for fault_id in ([fault.id for fault in injector.faults] if id is None else [id])
     ]
     return [fault.to_json() for fault in removed if fault is not None]
+
+
+def release(node: Node, *, id: str) -> int:  # noqa: A002  the argument's name in the HTTP API
+    """Remove a request fault if it is active, end the delays and throttles that it has begun, and count them."""
+    return node.component(FaultInjector).release(id)

@@ -39,7 +39,7 @@ def is_internal_client(client_id: str) -> bool:
     return _INTERNAL_CLIENT_ID.fullmatch(client_id) is not None
 
 
-@dataclass(slots=True, kw_only=True)
+@dataclass(slots=True, weakref_slot=True, kw_only=True, eq=False)
 class Fault:
     """A fault that is injected into matching client requests.
 
@@ -73,6 +73,10 @@ class Fault:
     fired: int = 0
     removed: Event = field(default_factory=Event)
     """The event that is set when the fault is removed."""
+    holds: set[Callable[[], None]] = field(default_factory=set)
+    """For each request that the fault delays and each connection that it throttles, the function that ends the wait."""
+    is_released: bool = False
+    """Whether the delay and the throttle no longer apply, even to a request that is in progress."""
 
     def should_fire(
         self,

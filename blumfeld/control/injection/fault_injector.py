@@ -9,12 +9,14 @@ produce request, so that responses keep their order.
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, cast
+from weakref import WeakSet
 
 from blumfeld.broker.api.fetch import FetchOperation
 from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.middleware.chain import Layer, Middleware
-from blumfeld.broker.middleware.client_quota_manager import throttle_response
+from blumfeld.broker.middleware.client_quota_manager import with_throttle_time
 from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.control.injection.error_injection import affected_partitions, inject_error
 from blumfeld.control.injection.fault import REPLY, REQUEST
@@ -41,6 +43,8 @@ class FaultInjector(Middleware):
         self._set_middleware = node.set_middleware
         self._broker = cast("Broker", node.member)
         self._faults: dict[str, Fault] = {}
+        self._removed: WeakSet[Fault] = WeakSet()
+        """The removed faults to which a request in progress or a throttled connection still refers."""
         self._log: RequestLog | None = None
         self._is_only_tracking = False
         self.chaos: Chaos | None = None
@@ -65,13 +69,27 @@ class FaultInjector(Middleware):
         """Remove a request fault and return it, or None if the ID is unknown.
 
         If the fault has the `drop` effect, the requests that it was holding are released. A connection on which the
-        fault dropped a response is closed.
+        fault dropped a response is closed. Delays and throttles that have begun continue, unless `release` ends them.
         """
         fault = self._faults.pop(fault_id, None)
         if fault is not None:
             fault.removed.set()
+            self._removed.add(fault)
             self._update_middleware()
         return fault
+
+    def release(self, fault_id: str) -> int:
+        """Remove a fault if it is active, end the delays and throttles that it has begun, and return their number."""
+        self.remove(fault_id)
+        count = 0
+        for fault in self._removed:
+            if fault.id == fault_id:
+                fault.is_released = True
+                count += len(fault.holds)
+                while fault.holds:
+                    end_wait = fault.holds.pop()
+                    end_wait()
+        return count
 
     def clear(self) -> None:
         """Remove all request faults."""
@@ -153,8 +171,8 @@ async def apply_fault(
 
     Raises ProtocolError if the fault closes the connection.
     """
-    if fault.delay_s:
-        await asyncio.sleep(fault.delay_s)
+    if fault.delay_s and not fault.is_released:
+        await _delay(fault)
     if fault.drop == REQUEST:
         await fault.removed.wait()  # the request arrives late, as after a network partition
     if fault.close == REQUEST:
@@ -167,4 +185,25 @@ async def apply_fault(
         await fault.removed.wait()
     if REPLY in (fault.drop, fault.close):
         raise ProtocolError("injected fault: the request was handled and its response was dropped")
-    return throttle_response(context, response, round(fault.throttle_s * 1000)) if fault.throttle_s else response
+    if fault.throttle_s and not fault.is_released:
+        return _throttle(fault, context, response)
+    return response
+
+
+async def _delay(fault: Fault) -> None:
+    released = asyncio.Event()
+    fault.holds.add(released.set)
+    try:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(fault.delay_s):
+                await released.wait()
+    finally:
+        fault.holds.discard(released.set)
+
+
+def _throttle(fault: Fault, context: Context, response: AnyResponse | None) -> AnyResponse | None:
+    if pause := context.peer.mute(fault.throttle_s):
+        end_pause = pause.end
+        fault.holds.add(end_pause)
+        pause.when_done(lambda: fault.holds.discard(end_pause))
+    return with_throttle_time(context, response, round(fault.throttle_s * 1000))

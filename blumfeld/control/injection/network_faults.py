@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from blumfeld.control.node import BadRequest
@@ -93,7 +94,11 @@ class NetworkFaults:
     async def wait_until_reachable(self, host: str, port: int) -> None:
         while any(item.holds_requests or item.holds_responses for item in self.faults_for(host, port)):
             await self._changed.wait()
-        await asyncio.sleep(sum(item.delay_s for item in self.faults_for(host, port)))
+        start_s = asyncio.get_running_loop().time()
+        with suppress(TimeoutError):
+            while delay_s := sum(item.delay_s for item in self.faults_for(host, port)):
+                async with asyncio.timeout_at(start_s + delay_s):
+                    await self._changed.wait()  # the removal of a delay ends the wait
 
     def opened(self, connection: OutgoingConnection) -> None:
         protocol = connection.protocol
