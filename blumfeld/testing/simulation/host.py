@@ -52,6 +52,8 @@ class Host:
         """The event loop of the running process, or None if no process is running."""
         self.after_turn: Callable[[], None] | None = None
         """Called after each iteration of the host's event loop, for example to check invariants."""
+        self._dead_tasks: list[str] | None = None
+        """On a service's host, a description of each task that ended with an exception that nothing retrieved."""
         self._last_port = FIRST_EPHEMERAL_PORT
 
     def next_port(self) -> int:

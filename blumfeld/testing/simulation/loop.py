@@ -17,6 +17,7 @@ from collections import deque
 from collections.abc import Callable, Coroutine, Generator
 from concurrent.futures import Executor
 from typing import TYPE_CHECKING, Any, TypeVar
+from weakref import WeakKeyDictionary
 
 from blumfeld.env.resolver import UnknownHost
 from blumfeld.testing.simulation.handshake import ConnectAttempt
@@ -74,6 +75,8 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         """The open connections, which the kernel closes when the process ends."""
         self.running: dict[RemoteTask[Any], None] = {}
         """The unfinished tasks that other processes can await."""
+        self._service_tasks: WeakKeyDictionary[asyncio.Future[Any], None] = WeakKeyDictionary()
+        """The tasks of a service. asyncio reports a task's exception only once nothing refers to the task."""
         self._ready: deque[asyncio.Handle] = deque()
         self._readable: list[asyncio.Handle] = []
         self._due: list[asyncio.Handle] = []
@@ -153,6 +156,9 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
     def end(self) -> None:
         """Terminate the process and discard all of its pending callbacks."""
         self.has_exited = True
+        for task in list(self._service_tasks):
+            if task._log_traceback:
+                self._record_dead_task(task, task._exception)
         self._ready.clear()
         self._readable.clear()
         self._due.clear()
@@ -234,8 +240,16 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
             task = self._task_factory(self, coro, **kwargs)
             if name is not None:
                 task.set_name(name)  # type: ignore[attr-defined]
-            return task  # type: ignore[return-value]
-        return SimulatedTask(coro, loop=self, name=None if name is None else str(name), context=context, **kwargs)
+        else:
+            task = SimulatedTask(coro, loop=self, name=None if name is None else str(name), context=context, **kwargs)
+        if self.host._dead_tasks is not None:
+            self._service_tasks[task] = None
+        return task  # type: ignore[return-value]
+
+    def _record_dead_task(self, task: object, error: BaseException | None) -> None:
+        if self.host._dead_tasks is not None and isinstance(task, asyncio.Task) and error is not None:
+            name = getattr(task.get_coro(), "__qualname__", task.get_name())
+            self.host._dead_tasks.append(f"{name}() raised {error!r:.300}")
 
     def set_task_factory(self, factory: Callable[..., asyncio.Future[Any]] | None) -> None:
         self._task_factory = factory
@@ -357,6 +371,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         error = context.get("exception")
         if self.has_exited:
             return
+        self._record_dead_task(context.get("future"), error)
         if error is not None and not isinstance(error, Exception | asyncio.CancelledError):
             self.universe.at(0.0, _raise, error)  # propagate out of `Universe.run`, as for a test timeout
         elif self._exception_handler is not None:

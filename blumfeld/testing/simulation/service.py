@@ -33,6 +33,7 @@ class Service:
         give_up: Callable[[BaseException], object],
     ) -> None:
         self.host = host
+        host._dead_tasks = []
         self.starts = 0
         """The number of times that the service has been started."""
         self._main = main

@@ -10,6 +10,7 @@ from functools import wraps
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from blumfeld.testing.helpers.arguments import configs
+from blumfeld.testing.helpers.notices import note_each_test
 from blumfeld.testing.simulation.cluster import SimulatedCluster
 from blumfeld.testing.simulation.universe import Universe
 from blumfeld.testing.simulation.world import World
@@ -75,6 +76,7 @@ def simulated(
                     raise
                 finally:
                     universe.close()
+                    _note_dead_tasks(universe)
             return result
 
         del parameters[WORLD]
@@ -84,6 +86,15 @@ def simulated(
         return run
 
     return decorate
+
+
+def _note_dead_tasks(universe: Universe) -> None:
+    for host in universe.hosts.values():
+        if host._dead_tasks:
+            note_each_test(
+                f"a task of the simulated service {host.name} died with seed {universe.seed}, and nothing retrieved "
+                f"its exception: {host._dead_tasks[0]}. Await the task, or create it in an asyncio.TaskGroup."
+            )
 
 
 def _how_to_repeat(test: Callable[..., object], seed: int) -> str:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from blumfeld.testing.helpers import notices
 from blumfeld.testing.simulation import World, simulated
 
 
@@ -176,3 +177,33 @@ def test_seeds_option_overrides_the_default_seeds(tmp_path: Path) -> None:
     chosen = found("--seeds", "3,7-8")
     assert [line.split()[1] for line in chosen] == ["3", "7", "8"]
     assert found("--blumfeld-seeds", "7") == chosen[1:2]
+
+
+@pytest.mark.parametrize("fate", ["dropped", "kept", "killed", "retrieved", "cancelled"])
+def test_a_dead_task_of_a_service_is_noted(monkeypatch: pytest.MonkeyPatch, fate: str) -> None:
+    notes: list[str] = []
+    monkeypatch.setattr(notices, "test_note_takers", [notes.append])
+
+    async def handle() -> None:
+        raise KeyError("price")
+
+    async def kitchen() -> None:
+        task = asyncio.create_task(handle())
+        if fate == "dropped":
+            del task
+        elif fate == "retrieved":
+            await asyncio.gather(task, return_exceptions=True)
+        elif fate == "cancelled":
+            task.cancel()
+        await asyncio.sleep(100)
+
+    @simulated(brokers=1)
+    async def test(world: World) -> None:
+        service = world.start("kitchen", kitchen)
+        await asyncio.sleep(1)
+        if fate == "killed":
+            service.kill()
+
+    test()
+    assert len(notes) == (0 if fate in ("retrieved", "cancelled") else 1)
+    assert all("kitchen" in note and "handle() raised KeyError('price')" in note for note in notes)
