@@ -5,17 +5,23 @@ from __future__ import annotations
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
 
 from blumfeld.control.client import ControlError
 from blumfeld.testing.faults.request_faults import running_brokers
-from blumfeld.testing.faults.undo import UndoHandle
-from blumfeld.testing.helpers import arguments
+from blumfeld.testing.faults.undo import UndoHandle, is_in_block
+from blumfeld.testing.helpers import arguments, notices
 
 if TYPE_CHECKING:
     from blumfeld.testing.faults.targets import HasBrokers
     from blumfeld.testing.helpers.arguments import Seconds
 
 READ_TIMEOUT_S = 2.0
+
+advances_s: WeakKeyDictionary[HasBrokers, float] = WeakKeyDictionary()
+"""The sum of the current test's advances for each cluster. The pytest plugin empties this after each test."""
+_shared_changes: WeakKeyDictionary[HasBrokers, list[UndoHandle]] = WeakKeyDictionary()
+"""The changes that fixtures with a wider scope have made since each cluster's clock last showed real time."""
 
 
 def adjusted_time_ms(cluster: HasBrokers) -> int | None:
@@ -54,7 +60,7 @@ class Clock:
             ControlError: If a broker's control port is unavailable.
         """
         self._call_all("clock/freeze", time_ms=self._call_all("clock")["time_ms"])
-        return UndoHandle("the clock is frozen", self._reset)
+        return self._track_change("the clock is frozen")
 
     def advance(self, seconds: Seconds = 0.0, *, minutes: float = 0, hours: float = 0, days: float = 0) -> UndoHandle:
         """Advance the clock and trigger the timeouts that expire as a result. A frozen clock stays frozen.
@@ -73,11 +79,14 @@ class Clock:
         """
         total_s = arguments.seconds("seconds", seconds) + ((days * 24 + hours) * 60 + minutes) * 60
         self._call_all("clock/advance", seconds=total_s)
-        return UndoHandle(f"the clock is advanced by {total_s:g} s", self._reset)
+        advances_s[self._cluster] = advances_s.get(self._cluster, 0) + total_s
+        return self._track_change(f"the clock is advanced by {total_s:g} s")
 
     def resume(self) -> None:
         """Reset the clock to real time and let it run."""
         self._call_all("clock/resume")
+        for change in _shared_changes.pop(self._cluster, ()):
+            change._is_shared = False  # it has ended on purpose, so it needs no note
 
     @property
     def now(self) -> datetime:
@@ -95,7 +104,19 @@ class Clock:
             broker.control.send(endpoint, **keywords)
         return dict(response)
 
+    def _track_change(self, what: str) -> UndoHandle:
+        change = UndoHandle(what, self._reset)
+        if change._is_shared:
+            _shared_changes.setdefault(self._cluster, []).append(change)
+        elif outer := next(filter(is_in_block, _shared_changes.get(self._cluster, ())), None):
+            notices.note_each_test(
+                f"the end of its clock change also ends that of a wider-scoped fixture ({outer.what}), so later tests "
+                "run in real time. Give that fixture the function scope."
+            )
+        return change
+
     def _reset(self) -> None:
+        _shared_changes.pop(self._cluster, None)
         for broker in self._cluster.brokers.values():
             if broker.is_running:
                 with suppress(ControlError):  # the broker has stopped, which resets its clock

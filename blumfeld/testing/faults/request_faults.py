@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.control.client import ControlError
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.testing.faults.undo import UndoHandle, is_in_block
+from blumfeld.testing.faults.undo import UndoHandle, is_in_block, releases
 from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.enums import without_enums
 
@@ -34,6 +34,8 @@ class Fault(UndoHandle):
     def __init__(self, what: str, cluster: HasBrokers, fault_ids: Mapping[Broker, str]) -> None:
         self._cluster = cluster
         self._fault_ids = fault_ids
+        self._can_hold = False
+        """Whether the fault has a delay or a throttle, which can outlast its removal."""
         self._counts: dict[str, int] = {}
         self._confirmed: set[str] = set()
         """The IDs of the per-broker faults whose count of affected requests is known to be current."""
@@ -71,6 +73,17 @@ class Fault(UndoHandle):
             if broker.is_running:
                 with suppress(ControlError):  # the broker has stopped, which removes its faults
                     self._update_counts(broker.control.send("faults/remove", id=name) or ())
+        if self._can_hold:
+            releases.append(self._release)
+
+    def _release(self) -> bool:
+        """End the removed fault's delays and throttles, and return whether a broker has reported any."""
+        counts = []
+        for broker, name in self._fault_ids.items():
+            with suppress(Exception):  # the broker has stopped, and a test's mocks can raise anything
+                if broker.is_running:
+                    counts.append(broker.control.send("faults/release", id=name))
+        return any(counts)
 
     def _update_counts(self, found: Sequence[Mapping[str, Any]]) -> None:
         self._counts |= {fault["id"]: fault["done"] for fault in found}
@@ -98,6 +111,7 @@ def add(cluster: HasBrokers, api: str | Sequence[str], broker: int | None, optio
             settings[name] = _error_name(value) if name == "error" else value
     fault_ids: dict[Broker, str] = {}
     fault = Fault(f"{apis or 'every request'}: {settings}", cluster, fault_ids)
+    fault._can_hold = "delay" in settings or "throttle" in settings
     try:
         for item in running_brokers(cluster, broker):
             fault_ids[item] = item.control.call("faults/add", api=apis, **settings)["id"]

@@ -2,17 +2,23 @@
 
 The pytest plugin calls `undo_all` after each test. Without pytest, a change that is never undone lasts until
 `Cluster.stop`.
+
+A request that a fault has delayed stays delayed after the fault's `with` block, because the test may measure the delay
+afterwards. `release_held` ends such waits once the test has been judged.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Any, Self
 
-from blumfeld.testing.helpers.owners import owners
+from blumfeld.testing.helpers.owners import Kind, owners
 
 _pending: dict[UndoHandle, None] = {}
+releases: deque[Callable[[], bool]] = deque(maxlen=1000)
+"""For each removed delay or throttle, the function that releases what it holds and returns whether it held anything."""
 
 
 class UndoHandle:
@@ -28,6 +34,7 @@ class UndoHandle:
         self.what = what
         self.answer = answer
         self._undo: Callable[[], object] | None = undo
+        self._is_shared = owners.fixture.kind is Kind.FIXTURE
         _pending[self] = None
         owners.disrupt()
 
@@ -37,6 +44,7 @@ class UndoHandle:
         undo, self._undo = self._undo, None
         if undo is not None:
             owners.disrupt()
+            owners.is_recovering = True
             undo()
 
     def __enter__(self) -> Self:
@@ -53,6 +61,19 @@ class UndoHandle:
 def is_in_block(handle: UndoHandle) -> bool:
     """Return whether an undo handle is in use by a `with` block and has not been undone yet."""
     return handle._undo is not None and handle not in _pending
+
+
+def pending_of_shared_fixtures() -> list[UndoHandle]:
+    """Return the changes that `undo_all` would undo although a fixture with a wider scope has made them."""
+    return [handle for handle in _pending if handle._is_shared]
+
+
+def release_held() -> None:
+    """Release the requests and connections that removed faults still delay or throttle."""
+    while releases:
+        release = releases.pop()
+        if release():
+            owners.is_recovering = True
 
 
 def undo_all() -> None:

@@ -89,6 +89,7 @@ class OwnerStack:
     Attributes:
         disruptions: The number of faults, resets and broker outages so far. Each can disconnect a correct client.
         last_wait_ms: When a test last ended its wait for `kafka_quiet`.
+        is_recovering: Whether a fault has ended since that wait, so that a program may be about to retry a write.
     """
 
     def __init__(self) -> None:
@@ -96,6 +97,7 @@ class OwnerStack:
         self._last_disruptions: WeakKeyDictionary[object, int] = WeakKeyDictionary()
         """The count at the last disruption of each cluster. The stack itself stands for all clusters."""
         self.last_wait_ms = 0
+        self.is_recovering = False
         self._stack = [Owner(Kind.RUN, Settings(), earlier_disruptions=0)]
         self._switches_ms: list[int] = []
         """The times at which `is_in_fixture` became true and false, alternately."""

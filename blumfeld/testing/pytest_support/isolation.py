@@ -124,6 +124,29 @@ class SharedClusters:
         own_key = marks.cluster_key(marks.cluster_arguments(item))
         return [shared for key, shared in self._clusters.items() if key in ("", own_key)]
 
+    def used_clusters(self, item: pytest.Item) -> list[object]:
+        """Return the shared clusters that the current test can have used."""
+        return [shared.cluster for shared in self._clusters_of(item) if self._test.is_prepared or shared is self._early]
+
+    @contextmanager
+    def explaining_port_conflicts(self) -> Iterator[None]:
+        """Replace the advice of a start that fails because a shared cluster has its port."""
+        from blumfeld.launch.processes.broker import StartFailed
+
+        try:
+            yield
+        except StartFailed as error:
+            for key, shared in self._clusters.items():
+                for broker in shared.state.brokers.values():
+                    if broker.is_running and f"Port {broker.port} on " in str(error):
+                        holder = "the cluster of another @pytest.mark.kafka" if key else "the shared broker"
+                        raise StartFailed(
+                            f"Port {broker.port} is in use by {holder}, which runs until the last test has ended. "
+                            "Choose another port, or start every cluster on this port with the kafka_cluster fixture, "
+                            "which stops it after its test"
+                        ) from None
+            raise
+
     def _mode(self, shared: Isolation) -> Mode:
         """Return the steps of the current test's mode. A test with an invalid mode has already failed."""
         return shared.modes.get(str(self._test.mode), shared.modes[TOPICS])
@@ -299,6 +322,7 @@ class SharedClusters:
         if isolation in self._clusters.values():
             self._test.kafka = kafka
             yield
+            owners.is_recovering |= not isolation.state.is_serving
             isolation.start_brokers()  # the remaining fixtures may need them for their teardown
         else:  # a conftest's cluster, which may stop before the other fixtures are torn down
             yield

@@ -11,10 +11,12 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from blumfeld.env.unpatched import sleep
+from blumfeld.testing.faults.undo import release_held
 from blumfeld.testing.helpers.notices import note
 from blumfeld.testing.helpers.owners import Kind, Owner, now_ms, owners
 from blumfeld.testing.services import sharing
 from blumfeld.testing.services.failure import ServiceFailed
+from blumfeld.testing.services.lifecycle import ALIVE
 
 if TYPE_CHECKING:
     from blumfeld.testing.services.program import Program
@@ -33,10 +35,23 @@ def _wait(test: Owner, programs: Sequence[Program], error: BaseException | None)
     for program in programs if error is None else ():
         program.wait_for_expected_errors(test)
     if test.settings.quiet_s:
+        owners.is_recovering = False
         sleep(test.settings.quiet_s)
         owners.last_wait_ms = now_ms()
         for program in programs:
             program.end_if_not_reading()
+
+
+def wait_for_recovery() -> None:
+    """Release what removed faults still hold. If a fault has ended since the last wait, wait `kafka_quiet` again.
+
+    Otherwise a write that a program retries would arrive during the next test. Nothing is judged after this wait.
+    """
+    release_held()
+    is_recovering, owners.is_recovering = owners.is_recovering, False
+    quiet_s = owners.current.settings.quiet_s
+    if is_recovering and quiet_s and any(program.state in ALIVE for program in sharing.programs):
+        sleep(quiet_s)
 
 
 def _raise_failures(test: Owner, programs: Sequence[Program], error: BaseException | None) -> None:
@@ -110,6 +125,8 @@ def isolated_block(
     with isolate(), ExitStack() as stack:
         stack.callback(sharing.end_owner, test)
         stack.enter_context(owners.running(test))
+        if outer.kind is Kind.RUN:  # otherwise the block is only a part of a test
+            stack.callback(wait_for_recovery)
         sharing.begin_test(get_servers())
         try:
             yield

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import time
+from contextlib import nullcontext
+
 import pytest
 
-from blumfeld.testing.faults.undo import UndoHandle, undo_all
+from blumfeld.testing.faults.undo import UndoHandle, releases, undo_all
+from blumfeld.testing.services.verdict import isolated_block
+from tests.testing.fresh_owners import use_fresh_owners
 
 
 def test_undo_all_undoes_actions_outside_blocks_in_reverse_order() -> None:
@@ -28,3 +33,13 @@ def test_failing_undo_does_not_prevent_the_others() -> None:
         undo_all()
     assert done == ["first"]
     undo_all()
+
+
+def test_only_an_isolated_block_that_is_a_whole_test_releases_delays() -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        use_fresh_owners(patch, time.time)
+        with isolated_block(str, nullcontext, None):
+            with isolated_block(str, nullcontext, None):
+                releases.append(lambda: True)
+            assert releases
+        assert not releases
