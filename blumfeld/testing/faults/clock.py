@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
@@ -30,14 +31,18 @@ def adjusted_time_ms(cluster: HasBrokers) -> int | None:
     Return None if the clock shows real time or no broker responds. The time is not cached, because the clock can also
     be changed through the control port.
     """
+    return next(adjusted_times_ms(cluster), None)
+
+
+def adjusted_times_ms(cluster: HasBrokers) -> Iterator[int | None]:
+    """Yield the time of each broker that responds, or None for one whose clock shows real time."""
     for broker in cluster.brokers.values():
         if broker.is_running and not broker.is_paused:
             with suppress(ControlError, RuntimeError):  # no control port, or the broker is starting or stopping
                 control = broker.control
                 control.timeout_s = READ_TIMEOUT_S
                 clock = control.call("clock")
-                return int(clock["time_ms"]) if clock["frozen"] or clock["ahead_ms"] else None
-    return None
+                yield int(clock["time_ms"]) if clock["frozen"] or clock["ahead_ms"] else None
 
 
 class Clock:
