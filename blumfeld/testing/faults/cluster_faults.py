@@ -6,7 +6,7 @@ that broker.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
@@ -24,10 +24,10 @@ ControlCall = tuple["Broker", str, dict[str, Any]]
 """One control port call: a broker, an endpoint and the endpoint's arguments."""
 
 
-def inject(description: str, calls: Iterable[ControlCall]) -> UndoHandle:
+def inject(description: str, calls: Iterable[ControlCall], on_change: Callable[[], None] = lambda: None) -> UndoHandle:
     """Inject a cluster fault with one or more control port calls, and return a handle that removes it.
 
-    If a call fails, the earlier calls are undone.
+    If a call fails, the earlier calls are undone. `on_change` is called after the injection and after the removal.
     """
     injected: list[tuple[Broker, str]] = []
 
@@ -36,6 +36,7 @@ def inject(description: str, calls: Iterable[ControlCall]) -> UndoHandle:
             if broker.is_running:
                 with suppress(ControlError):  # the broker has stopped
                     broker.control.send("cluster-faults/remove", id=fault_id)
+        on_change()
 
     handle = UndoHandle(description, end)
     try:
@@ -44,6 +45,7 @@ def inject(description: str, calls: Iterable[ControlCall]) -> UndoHandle:
     except BaseException:
         handle.undo()
         raise
+    on_change()
     return handle
 
 
@@ -56,23 +58,25 @@ def list_faults(cluster: HasBrokers) -> list[dict[str, Any]]:
     ]
 
 
-def cut(cluster: HasBrokers, one: int, other: int, *, one_way: bool) -> UndoHandle:
+def cut(cluster: HasBrokers, one: int, other: int, on_change: Callable[[], None], *, one_way: bool) -> UndoHandle:
     """Block requests and responses between two brokers, or only from `one` to `other` if `one_way` is set."""
     first, second = cluster.brokers[one], cluster.brokers[other]
     lost: tuple[dict[str, Any], dict[str, Any]] = ({"lost": "requests"}, {"lost": "answers"}) if one_way else ({}, {})
     return inject(
         f"the link {one} {'→' if one_way else '↔'} {other} is cut",
         [(first, "links/cut", {"to": other, **lost[0]}), (second, "links/cut", {"to": one, **lost[1]})],
+        on_change,
     )
 
 
-def isolate(cluster: HasBrokers, broker: int) -> UndoHandle:
+def isolate(cluster: HasBrokers, broker: int, on_change: Callable[[], None]) -> UndoHandle:
     """Cut the links between one broker and all others."""
     isolated = cluster.brokers[broker]
     others = [item for item in running_brokers(cluster) if item is not isolated]
     return inject(
         f"broker {broker} is isolated",
         [(isolated, "links/cut", {}), *((item, "links/cut", {"to": broker}) for item in others)],
+        on_change,
     )
 
 
