@@ -21,7 +21,7 @@ from blumfeld.rpc.errors import UnsupportedByPeer
 from blumfeld.testing.connection import UNKNOWN_TOPIC_S
 from blumfeld.testing.helpers.matching.differences import Difference, distance, is_mismatch
 from blumfeld.testing.helpers.notices import AssertionWarning as AssertionWarning
-from blumfeld.testing.helpers.notices import absence_observers, warn
+from blumfeld.testing.helpers.notices import absence_observers, note_each_test, warn
 from blumfeld.testing.helpers.owners import owners
 from blumfeld.testing.helpers.polling import blocked_loop_hint, now_s, timed_out
 from blumfeld.testing.watching import Consuming, Watch
@@ -159,8 +159,11 @@ class _Search:
             raise AssertionError(f"{claim}, because {misfit}")
 
     def warn_about_mistakes(self, *, has_watched: bool) -> None:
-        """Issue an `AssertionWarning` if a pass is probably a mistake. `has_watched` is true after a quiet period."""
+        """Give a note or a warning if a pass is probably a mistake. `has_watched` is true after a quiet period."""
         __tracebackhide__ = True
+        with suppress(Exception):  # an unusual model must not fail an assertion that has passed
+            if doubt := self._matcher.losses(self.found) if self.found else self._matcher.near_miss(self._records):
+                note_each_test(f"the assertion about {self._topic} passed, but {printable(doubt)}")
         reasons = [hint] if has_watched and (hint := blocked_loop_hint()) else []
         if self.found:
             reasons += self._matcher.mistakes_in_matches(self._topic, self.found)

@@ -15,6 +15,7 @@ from blumfeld.client.errors import ClientError, RequestFailed
 from blumfeld.client.groups import Groups
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.testing.helpers import arguments
+from blumfeld.testing.helpers.conditions import note_if_always_true
 from blumfeld.testing.helpers.polling import POLL_S, blocked_loop_hint, poll
 from blumfeld.testing.helpers.suggestions import unknown_group_hint, unknown_topic_message
 from blumfeld.testing.scope import Scope
@@ -98,12 +99,22 @@ class Connection:
         """Poll a condition, and raise TimeoutError with the result of `get_details` if it stays false."""
         __tracebackhide__ = True
         limit = self.timeout_s if timeout is None else arguments.seconds("timeout", timeout)
-        if not (found := self.poll(condition, limit, before_last)):
+        calls = 0
+
+        def counted() -> object:
+            __tracebackhide__ = True
+            nonlocal calls
+            calls += 1
+            return condition()
+
+        if not (found := self.poll(counted, limit, before_last)):
             parts = [f"Timed out after {limit:g} s waiting until {description}", get_details(), blocked_loop_hint()]
             raise TimeoutError("; ".join(filter(None, parts)))
         if inspect.iscoroutine(found):
             found.close()
             raise TypeError(f"wait_until: expected a regular function, got the coroutine function {condition!r}")
+        if calls == 1:  # otherwise it has been false
+            note_if_always_true("wait_until", condition, found)
 
     def first_offsets(self, topic: str) -> Mapping[int, int]:
         """Return where this test's records begin in each partition that has records of earlier tests."""

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.client.errors import ClientError
-from blumfeld.testing.helpers import arguments
+from blumfeld.testing.helpers import arguments, dropped
 from blumfeld.testing.helpers.arguments import Headers, Key, Message, Timestamp, Value, to_wire_message
 from blumfeld.testing.helpers.enums import accepts_enums
 
@@ -82,6 +82,7 @@ class OpenTransaction:
             RequestFailed: If the broker rejects the records or the producer was fenced.
         """
         topic = arguments.text("topic", topic)
+        dropped.note_key_without_value(key, values)
         pairs = arguments.headers(headers)
         messages = self._to_wire(topic, [Message(value, key, pairs, timestamp, partition) for value in values])
         now_ms = self._now_ms()

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeAlias
 from blumfeld.client.producing import Message as WireMessage
 from blumfeld.testing.helpers import values
 from blumfeld.testing.helpers.enums import without_enums
+from blumfeld.testing.helpers.notices import note_each_test
 
 if TYPE_CHECKING:
     from blumfeld.launch.security.certificates import Fault
@@ -257,7 +258,7 @@ def _config(name: str, value: object) -> str:
         case int() | float():
             return str(value)
         case timedelta() if (unit := _UNITS_MS.get(name.rpartition(".")[2])) is not None:
-            return str(value // timedelta(milliseconds=unit))
+            return str(_whole_units(name, value, unit))
         case os.PathLike():
             return text(name, os.fspath(value))
         case list() | tuple():
@@ -268,6 +269,17 @@ def _config(name: str, value: object) -> str:
         f"{name}: expected a str, number, bool, path or list, or a timedelta if the name ends in a time "
         f"unit; got {_describe(value)}"
     )
+
+
+def _whole_units(name: str, time: timedelta, unit_ms: int) -> int:
+    """Round a time down to a property's unit, with a note if that changes it."""
+    units, rest = divmod(time, timedelta(milliseconds=unit_ms))
+    # A computed time, such as the difference of two datetimes, has microseconds that nobody means.
+    is_negligible = rest < timedelta(milliseconds=1) and time >= timedelta(seconds=1)
+    if rest and not is_negligible:
+        unit = name.rpartition(".")[2]
+        note_each_test(f"{name}: the time {time} was rounded down to {units} {unit}; pass a whole number of {unit}")
+    return units
 
 
 def _describe(argument: object) -> str:

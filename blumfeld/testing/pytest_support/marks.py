@@ -11,6 +11,7 @@ from typing import Any, Final
 import pytest
 
 from blumfeld.testing.helpers.enums import without_enums
+from blumfeld.testing.helpers.notices import note_each_test
 from blumfeld.testing.isolation import MODES, TOPICS
 from blumfeld.testing.pytest_support import options
 
@@ -40,6 +41,48 @@ def cluster_arguments(item: pytest.Item) -> dict[str, Any] | None:
         if found := {name: value for name, value in mark.kwargs.items() if name not in _TEST_SETTINGS}:
             return found
     return None
+
+
+def note_dropped_arguments(item: pytest.Item) -> None:
+    """Add a note for what a test's marks ask for but do not get."""
+    from blumfeld.testing.helpers.arguments import configs
+
+    with suppress(TypeError, ValueError):  # `Cluster` reports invalid arguments
+        if names := ", ".join(sorted(set(_dropped_arguments(item)))):
+            note_each_test(
+                f"@pytest.mark.kafka: another mark replaces the one that sets {names}, because marks are not merged; "
+                "give one mark all the arguments"
+            )
+        configs((cluster_arguments(item) or {}).get("config"))  # notes a rounded time, also if the cluster is shared
+
+
+def _dropped_arguments(item: pytest.Item) -> Iterator[str]:
+    """Yield the arguments and properties of a test's marks that do not apply.
+
+    A mark on a closer node, such as a method in a marked class, that names the same argument overrides it on purpose.
+    """
+    own = list(_marks(item))
+    if len(own) < 2:
+        return
+    from blumfeld.testing.cluster import Cluster
+
+    defaults = {name: each.default for name, each in inspect.signature(Cluster).parameters.items()}
+    defaults |= {"brokers": 1, "requests": True}
+    nodes = {id(mark): node for node, mark in item.iter_markers_with_node()}
+    for mark in own:
+        for name, value in without_enums(mark.kwargs).items():
+            if name in _TEST_SETTINGS:
+                used = next(each for each in own if name in each.kwargs)
+            else:
+                used = next(each for each in own if each.kwargs.keys() - _TEST_SETTINGS)
+            wanted, applied = {name: value}, without_enums(used.kwargs)
+            is_closer = nodes[id(used)] is not nodes[id(mark)]
+            clears_config = "config" in applied and not applied["config"]
+            if name == "config" and not clears_config:
+                wanted, applied = dict(value or {}), dict(applied.get("config", {}))
+            for key, each in wanted.items():
+                if each != applied.get(key, defaults.get(key)) and not (is_closer and key in applied):
+                    yield key
 
 
 def selects_cluster(item: pytest.Item) -> bool:

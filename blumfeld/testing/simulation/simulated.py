@@ -59,6 +59,7 @@ def simulated(
 
         @wraps(test)
         def run(*arguments: Any, seed: int | None = None, **kwargs: Any) -> T | None:
+            configs(config)  # again, so that its notes name this test
             result = None
             for current_seed in default_seeds if seed is None else (seed,):
                 universe = Universe(current_seed)

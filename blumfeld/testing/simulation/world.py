@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
 from blumfeld.client.producing import Producer
-from blumfeld.testing.helpers import arguments
+from blumfeld.testing.helpers import arguments, dropped
 from blumfeld.testing.helpers.enums import accepts_enums, without_enums
 from blumfeld.testing.simulation.cluster import SimulatedNode
 from blumfeld.testing.simulation.service import Service
@@ -145,7 +145,10 @@ class World:
         Returns:
             The (partition, offset) of each record.
         """
-        wire = [arguments.to_wire_message(arguments.Message(value, key)) for value in values]
+        dropped.note_key_without_value(key, values)
+        messages = [arguments.Message(value, key) for value in values]
+        wire = list(map(arguments.to_wire_message, messages))
+        dropped.note_dropped_parts(messages, wire)
         return await self._producer.send(topic, wire, now_ms=self._env.clock.time_ms())
 
     @accepts_enums

@@ -17,6 +17,7 @@ from itertools import product
 from typing import Any, Final, Literal
 
 from blumfeld.testing.helpers import values
+from blumfeld.testing.helpers.conditions import note_if_always_true
 from blumfeld.testing.helpers.matching.forms import Undecided
 
 _PROBES: Final[tuple[object, ...]] = (object(), "", 0, 0.0, {}, [])
@@ -57,6 +58,13 @@ class ByClass(OneOf):
     """The pattern of a dataclass or model in an Avro union in which `branch` has the name of its class."""
 
     branch: str
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class ModelDumps(OneOf):
+    """The pattern of a pydantic model, with an option for each way to dump it."""
+
+    model: Any = field(compare=False)
 
 
 class Member:
@@ -175,7 +183,8 @@ def to_pattern(expected: Any, path: str, *, partial: bool = False) -> Any:
             )
             for as_json, by_alias, exclude_none in product((False, True), (False, True), (False, not partial))
         ]
-        return OneOf([to_pattern(dump, path, partial=partial) for dump in {repr(d): d for d in dumps}.values()])
+        options = [to_pattern(dump, path, partial=partial) for dump in {repr(d): d for d in dumps}.values()]
+        return ModelDumps(options, expected)
     if is_matcher(expected):
         return _matcher_pattern(expected, path, partial)
     if (attributes := values.dataclass_fields(expected)) is not None:
@@ -250,12 +259,17 @@ def predicate(function: Callable[[Any], object], path: str) -> Check:
     problem = f"{path}: expected a regular function, got the coroutine function {function!r}"
     if inspect.iscoroutinefunction(function):
         raise TypeError(problem)
+    is_first = True
 
     def accepts(actual: object) -> object:
         __tracebackhide__ = True
+        nonlocal is_first
         if inspect.iscoroutine(result := function(actual)):
             result.close()
             raise TypeError(problem)
+        if is_first:
+            is_first = False
+            note_if_always_true(path, function, result)
         return result
 
     return Check(accepts, str(getattr(function, "__name__", function)), source=function)

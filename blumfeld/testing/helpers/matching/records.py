@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial as bind
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
 from blumfeld.client import exact_json
-from blumfeld.testing.helpers import arguments, values
+from blumfeld.testing.helpers import arguments, models, values
 from blumfeld.testing.helpers.matching import json_schema, mistakes
 from blumfeld.testing.helpers.matching.decoding import RecordFormatter, SchemaData, Undecodable, decode, decode_json
 from blumfeld.testing.helpers.matching.differences import (
@@ -25,6 +25,7 @@ from blumfeld.testing.helpers.matching.differences import (
     show,
     size,
 )
+from blumfeld.testing.helpers.matching.near_misses import Relaxation
 from blumfeld.testing.helpers.matching.patterns import (
     ANYTHING,
     ByClass,
@@ -131,6 +132,37 @@ class Matcher:
         """Yield the reasons why it is probably a mistake that these records match."""
         for part in (self._value, self._key):
             yield from part.mistakes_in_matches(topic, records)
+
+    def near_miss(self, records: Sequence[Consumed]) -> str:
+        """Describe the first record that matches the relaxed patterns, or return an empty string."""
+        relaxation = Relaxation()
+        relaxed = self._with_parts(lambda part: part.relaxed(relaxation))
+        # A predicate may count or collect its arguments, so it sees a record again only if all else matches.
+        candidate = relaxed._with_parts(lambda part: _Part(part.name, ...) if callable(part._expected) else part)
+        for record in records if relaxation.changes else ():
+            with suppress(Exception):  # a predicate need not handle the records that were ruled out
+                if not (candidate.differences(record) or relaxed.differences(record)):
+                    place = f"{record.partition}:{record.offset}"
+                    shown = place if relaxation.has_secret else self.format_record(record)
+                    return f"a record differs from the unwanted one only in {relaxation.describe()}: record {shown}"
+        return ""
+
+    def _with_parts(self, convert: Callable[[_Part], _Part]) -> Matcher:
+        other = copy.copy(self)
+        other._value, other._key = convert(self._value), convert(self._key)
+        other._headers = [(names, convert(part)) for names, part in self._headers]
+        return other
+
+    def losses(self, records: Sequence[Consumed]) -> str:
+        """Describe the first matching record that lacks a model's aliases or secrets, or return an empty string."""
+        parts = [part for part in (self._value, self._key) if models.has_alias_or_secret(part._expected)]
+        for record in records:
+            if found := dict.fromkeys(loss for part in parts for loss in part.losses(record)):
+                return (
+                    f"record {record.partition}:{record.offset} has {', and '.join(found)}; "
+                    "expect a dict with the names and values that the service must write"
+                )
+        return ""
 
 
 def _header(name: object, expected: Expected) -> tuple[tuple[str, str], _Part]:
@@ -317,6 +349,23 @@ class _Part:
         if self._partial or any(isinstance(each, dict) and not each for each in walk(self.pattern)):
             return self
         return _Part(self.name, self._expected, self._serde, partial=True, decodes=self.decodes)
+
+    def relaxed(self, relaxation: Relaxation) -> _Part:
+        """Return this part with a relaxed pattern."""
+        changes_before, part = relaxation.changes, copy.copy(self)
+        part.pattern = relaxation.relax(self.pattern)
+        if relaxation.changes == changes_before:
+            return self
+        part._adapted = {}
+        if isinstance(self.pattern, str | bytes):  # JSON text, whose relaxed pattern takes the unparsed data
+            part.is_predicate, part.decodes = True, False
+        return part
+
+    def losses(self, record: Consumed) -> Iterator[str]:
+        """Describe each alias and secret of the expected models that a matching record lacks."""
+        decoded = decode(self._serde, record, self.name)
+        data = decode_json(getattr(record, self.name), self.name) if decoded is None else decoded.value
+        return models.losses(self._expected, data, is_expected=True)
 
     def misfits_in_matchers(self) -> Iterator[str]:
         """Yield an explanation if, for each schema that the records have, a matcher's values do not fit it."""
