@@ -57,6 +57,7 @@ class Connection:
         self.run = run
         self.timeout_s = timeout_s
         self.cluster: ClusterState | None = None
+        client.rank = lambda port: self.cluster.rank(port) if self.cluster else 0
         self.scope = Scope()
         self.checks: list[Callable[[], None]] = []
         self.view = View()
