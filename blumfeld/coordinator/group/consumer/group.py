@@ -196,6 +196,7 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         before = super().put_member(member)
         self._count(before, -1)
         self._count(member, 1)
+        self._release_instance_id(before)
         if member.instance_id is not None:
             self.static_members[member.instance_id] = member.member_id
         return before
@@ -203,9 +204,12 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
     def remove_member(self, member_id: str) -> ConsumerMember | None:
         member = super().remove_member(member_id)
         self._count(member, -1)
-        if member is not None and self.static_members.get(member.instance_id or "") == member_id:
-            del self.static_members[member.instance_id or ""]
+        self._release_instance_id(member)
         return member
+
+    def _release_instance_id(self, member: ConsumerMember | None) -> None:
+        if member is not None and self.static_members.get(member.instance_id or "") == member.member_id:
+            del self.static_members[member.instance_id or ""]
 
     def _count(self, member: ConsumerMember | None, change: int) -> None:
         if member is None:
