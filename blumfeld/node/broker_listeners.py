@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.network.listener import Listener
     from blumfeld.config.kafka_config import Config
     from blumfeld.config.listeners import Endpoint
+    from blumfeld.env.disk import Disk
 
 _log = logging.getLogger("blumfeld")
 
@@ -75,10 +76,22 @@ class BrokerListeners:
         """The open listeners with the ports that they are bound to."""
         return [endpoint._replace(port=listener.port) for endpoint, listener in self._open.items()]
 
-    async def start(self) -> None:
-        """Bind the static listeners. Raises StartError and ConfigError."""
+    async def start(self, disk: Disk, node_id: int) -> None:
+        """Bind the static listeners. Raises StartError and ConfigError.
+
+        A listener may fail if the dynamic config in the metadata log on `disk` has moved or removed it.
+        """
         for endpoint in self._configured:
-            await self._add(endpoint, self._static)
+            try:
+                await self._add(endpoint, self._static)
+            except (StartError, ConfigError):
+                from blumfeld.node.stored_config import stored_listeners
+
+                stored = {end.name: end for end in await stored_listeners(disk, self._static, node_id)}
+                if stored.get(endpoint.name) == endpoint:
+                    raise
+                if endpoint.name in stored:
+                    await self._add(stored[endpoint.name], self._static)
 
     async def follow(self) -> None:
         """Open and close listeners to match the dynamic `listeners` config, now and whenever that config changes."""

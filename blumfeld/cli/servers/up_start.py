@@ -64,6 +64,13 @@ def start(options: UpOptions) -> NoReturn:
         sys.exit(_run_nodes(options, resolved, services, recorder))
 
 
+def _is_replaced(resolved: Resolved, address: tuple[str, int]) -> bool:
+    from blumfeld.node.stored_config import replaced_addresses
+
+    config = resolved.config
+    return config.keeps_data and address in replaced_addresses(resolved.plan.disk, config, resolved.node_id)
+
+
 def _is_supervisor(options: UpOptions, resolved: Resolved) -> bool:
     return len(resolved.plan.nodes) > 1 and options.node is None
 
@@ -91,7 +98,7 @@ def _claim(
         others = stop_spare_supervisor(record, others)
     conflicts.check_not_running(record, others, node, _advise_restarts)
     undo.enter_context(saved_plan(plan, resolved.cluster_directory, security, StartError, click.ClickException))
-    conflicts.check_ports_free(record, node)
+    conflicts.check_ports_free(record, node, lambda address: not is_supervisor and _is_replaced(resolved, address))
     recorder, replaced = None, []
     if options.is_recorded:
         from blumfeld.cli.servers import background

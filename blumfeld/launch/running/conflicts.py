@@ -35,12 +35,19 @@ def check_not_running(
             raise StartError(f"Node {node_id} of {shared} is already running. Stop it with `{down} --node {node_id}`")
 
 
-def check_ports_free(own: Record, node_id: int | None) -> None:
-    """Raise StartError if a port of the nodes in `own` is in use. With `node_id`, only that node counts."""
+def check_ports_free(
+    own: Record, node_id: int | None, is_replaced: Callable[[Address], bool] = lambda _: False
+) -> None:
+    """Raise StartError if a port of the nodes in `own` is in use. With `node_id`, only that node counts.
+
+    `is_replaced` returns whether a dynamic config has moved or removed the listener at an address.
+    """
     for host, port in (address for node in own.nodes if node_id in (None, node.id) for address in node.addresses):
         error = bind_error(host, port)
         if error is None or error.errno != errno.EADDRINUSE:
             continue  # the node explains other errors
+        if is_replaced((host, port)):
+            continue
         message = explain_bind_error(host, port, error)
         if (port_owner(port) or "blumfeld").startswith("blumfeld"):  # only Linux shows the owner
             if IS_SUPPORTED and node_id is not None:

@@ -191,6 +191,22 @@ def test_dynamic_certificate_change_persists_and_keeps_connections_open(tmp_path
         assert serial_number(address, certificates) == second
 
 
+def test_restart_needs_neither_the_port_nor_the_key_store_of_a_removed_listener(tmp_path: Path) -> None:
+    certificates, port = Certificates(tmp_path), free_port("127.0.0.1")
+    listeners = f"listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:{port}"
+    arguments = ("--data", str(tmp_path / "data"), "--set", listeners, *as_settings(certificates.server_properties()))
+    change = ConfigEntry("listeners", "PLAINTEXT://127.0.0.1:0", incremental_operation=AlterConfigOpType.SET)
+    with running(tmp_path, *arguments) as broker:
+        admin = AdminClient({"bootstrap.servers": broker.kafka.bootstrap_servers})
+        resource = ConfigResource(ConfigResource.Type.BROKER, "1", incremental_configs=[change])
+        for done in admin.incremental_alter_configs([resource]).values():
+            done.result(TIMEOUT_S)
+    Path(certificates.server).unlink()
+    with socket.create_server(("127.0.0.1", port)), running(tmp_path, *arguments) as broker:
+        admin = AdminClient({"bootstrap.servers": broker.kafka.bootstrap_servers})
+        assert list(admin.list_topics(timeout=TIMEOUT_S).brokers) == [1]
+
+
 def test_missing_key_store_fails_the_start(tmp_path: Path) -> None:
     listeners = ("--set", "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0")
     assert "ssl.keystore.location has no value (default)" in failed_start_output(*listeners)
