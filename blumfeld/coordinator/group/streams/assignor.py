@@ -37,8 +37,8 @@ class StreamsMemberSpec(NamedTuple):
     """The assignor's input for one member."""
 
     process_id: str
-    target: Target
-    """The member's previous target assignment."""
+    tasks: Target
+    """The member's current tasks. Its previous target assignment can have tasks that it has never run."""
 
 
 class _Process:
@@ -139,11 +139,11 @@ class _StickyAssignor:
     def _index_previous_owners(self) -> Generator[None, None, None]:
         """Index the previous owners of active and standby tasks."""
         for member_id, member in self._members.items():
-            for name, partitions in member.target.active.items():
+            for name, partitions in member.tasks.active.items():
                 self._previous_active.update(((name, partition), member_id) for partition in partitions)
                 if self._should_yield(len(partitions)):
                     yield
-            for name, partitions in member.target.standby.items():
+            for name, partitions in member.tasks.standby.items():
                 for partition in partitions:
                     self._previous_standbys.setdefault((name, partition), []).append(member_id)
                 if self._should_yield(len(partitions)):

@@ -68,7 +68,7 @@ class Assignments:
             return _assign_nothing
         work = TaskSpec(configured.task_counts, configured.stateful, int(self.configs(group.group_id)[STANDBYS]))
         workers = {
-            member_id: StreamsMemberSpec(member.process_id, group.inherited_target(member))
+            member_id: StreamsMemberSpec(member.process_id, member.owned.without_epochs())
             for member_id, member in members.items()
         }
 

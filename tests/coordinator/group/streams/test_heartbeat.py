@@ -167,6 +167,23 @@ def test_initial_rebalance_delay_postpones_the_first_assignment() -> None:
     assert (ada.active, bob.active) == ({"0": [0, 2]}, {"0": [1, 3]}), "no task must need revocation"
 
 
+@pytest.mark.parametrize("visitors", [1, 2, 6])
+def test_tasks_stay_if_new_members_leave_before_any_task_has_moved(world: GroupHarness, visitors: int) -> None:
+    world.topics.put("orders", 12)
+    ada, bob = Member(world, "ada"), Member(world, "bob")
+    ada.join()
+    bob.join()
+    settle(ada, bob)
+    before = ada.active, bob.active
+    others = [Member(world, f"visitor-{index}") for index in range(visitors)]
+    for member in others:
+        member.join()
+    for member in others:
+        member.leave()
+    settle(ada, bob)
+    assert (ada.active, bob.active) == before
+
+
 def test_standby_tasks_go_to_other_processes() -> None:
     world = world_with(num_standby_replicas=1)
     world.topics.put("g-counts", 4)
