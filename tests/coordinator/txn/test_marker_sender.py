@@ -199,3 +199,18 @@ async def test_local_marker_is_repeated_until_it_is_written(failure: str) -> Non
         harness.send(markers(("__consumer_offsets", 0)))
         await harness.ended("app")
         assert harness.offsets.ended == [(0, 7, True)] * 3
+
+
+async def test_markers_that_fail_at_two_leaders_are_both_retried(monkeypatch):
+    monkeypatch.setattr("blumfeld.coordinator.txn.marker_sender.INITIAL_BACKOFF_S", 1.0)
+    answers = [respond_with(ErrorCode.NOT_ENOUGH_REPLICAS), respond_with()]
+    async with MarkerHarness() as harness:
+        await harness.peer(2, lambda request: answers.pop(0)(request))
+        await harness.peer(3, respond_with())
+        harness.world.create_topic([2], name="rejecting")
+        harness.world.create_topic([3], name="offline")
+        harness.world.change(topic="offline", leader=-1)
+        harness.send(markers(("rejecting", 0), ("offline", 0)))
+        await until(lambda: not answers)
+        harness.world.change(topic="offline", leader=3)
+        await harness.ended("app")

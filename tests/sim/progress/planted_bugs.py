@@ -129,6 +129,17 @@ def hold_markers_for_an_offline_partition(patch: Patcher) -> None:
     patch.setattr(MarkerSender, "_route", route)
 
 
+def retry_only_the_last_failed_markers(patch: Patcher) -> None:
+    """Let the markers that fail at one leader replace those that already wait for a retry."""
+
+    def schedule_retry(self, pending, partitions):
+        pending.retrying = set()
+        original(self, pending, partitions)
+
+    original = MarkerSender._schedule_retry
+    patch.setattr(MarkerSender, "_schedule_retry", schedule_retry)
+
+
 def extend_rebalance_with_each_heartbeat(patch: Patcher) -> None:
     """Restart the rebalance timeout together with a member's session timeout."""
 
@@ -157,6 +168,7 @@ PLANTS: dict[Callable[[Patcher], None], Cell] = {
     stop_writes_without_a_controller: Cell("quorum_has_no_majority", "produce_with_acks_all"),
     change_voters_only_if_all_fetch: Cell("active_controller_has_no_power", "replace_voter"),
     hold_markers_for_an_offline_partition: Cell("follower_is_down", "commit_beside_an_unavailable_partition.offline"),
+    retry_only_the_last_failed_markers: Cell("follower_is_down", "commit_to_two_unavailable_partitions"),
     extend_rebalance_with_each_heartbeat: Cell("follower_is_down", "replace_stuck_member.classic"),
 }
 """Each planted bug, and a fault and an operation that detect it."""

@@ -123,6 +123,7 @@ OPERATIONS: dict[str, Operation] = {
         victims=FENCED,
         variants=_either("is_offline", "offline", "below_min_isr"),
     ),
+    **_column(transactions.commit_to_two_unavailable_partitions, TRANSACTIONS | METADATA, victims=FENCED),
     **_column(transactions.expire_transactional_id_beside_an_open_transaction, TRANSACTIONS),
     **_column(shares.start_share_group, GROUPS | SHARES),
     **_column(shares.redeliver_records_of_stuck_member, GROUPS | SHARES),

@@ -168,6 +168,25 @@ async def commit_beside_an_unavailable_partition(actor, *, is_offline):
     await stuck.require_state("CompleteCommit", "")
 
 
+async def commit_to_two_unavailable_partitions(actor):
+    """Markers that fail at two leaders are both repeated."""
+    world = actor.world
+    leaders = (world.second, world.spare)
+    topics = [await actor.create_topic([leader, world.victim], suffix=f"-{leader}") for leader in leaders]
+    producer = Producer(actor)
+    await producer.begin(*topics)
+    await actor.fault()
+    await actor.require(
+        "the victim has left both ISRs", lambda: all(world.victim not in world.partition(topic).isr for topic in topics)
+    )
+    await producer.commit()
+    await asyncio.sleep(1.0)  # Both leaders reject their markers several times.
+    for topic in topics:
+        await actor.configure(topic, {"min.insync.replicas": 1})
+        await actor.require_offset("the record is stable", topic, 1)
+    await producer.require_state("CompleteCommit", "")
+
+
 async def complete_transaction_after_rejected_writes(actor):
     """The coordinator repeats the write that follows the last marker. No request asks for it."""
     world = actor.world

@@ -81,3 +81,11 @@ def test_aborted_transaction_ends_even_if_its_marker_is_missing() -> None:
     assert transactions.on_data_batch(data(8, 1))
     assert not transactions.on_control_batch(marker(9, 1, commit=False))
     assert transactions.kept == [later]
+
+
+def test_an_aborted_transaction_inside_another():
+    """A transaction index is in the order of the markers, not of the first offsets."""
+    inner, outer = AbortedTransaction(2, 1, 2, 0), AbortedTransaction(1, 0, 3, 4)
+    transactions = CleanedTransactions([inner, outer])
+    assert transactions.on_data_batch(data(0, 1))
+    assert transactions.on_data_batch(data(1, 2))
