@@ -69,6 +69,22 @@ def newest_value_lost() -> AbstractContextManager[None]:
     return patch.object(compaction, "add_to_offset_map", fill)
 
 
+def aborts_in_marker_order() -> AbstractContextManager[None]:
+    """Let compaction assume that no aborted transaction lies inside another."""
+
+    def initialize(self: CleanedTransactions, aborted: list[Any]) -> None:
+        original(self, aborted)
+        self._upcoming = aborted
+
+    original = CleanedTransactions.__init__
+    return patch.object(CleanedTransactions, "__init__", initialize)
+
+
+def delete_horizon_overflows() -> AbstractContextManager[None]:
+    """Give a batch a delete horizon even if that is beyond the largest timestamp."""
+    return patch.object(batch_filter.BatchFilter, "_needs_horizon", lambda self, batch: batch.delete_horizon is None)
+
+
 def leaked_file_handle() -> AbstractContextManager[None]:
     """Leak the file handle of every segment with an odd base offset."""
     release = Segment.release
@@ -118,13 +134,15 @@ PLANTS: dict[str, Callable[[], AbstractContextManager[None]]] = {
     "time index off by one": time_index_off_by_one,
     "lost rename": lost_rename,
     "newest value lost": newest_value_lost,
+    "aborts in marker order": aborts_in_marker_order,
+    "delete horizon overflows": delete_horizon_overflows,
     "leaked file handle": leaked_file_handle,
     "checkpoint not lowered": checkpoint_not_lowered,
     "start deletes segments": start_deletes_segments,
     "damaged tail not copied": damaged_tail_not_copied,
     "extent not recorded": extent_not_recorded,
 }
-SEEDS = {"lost rename": 145, "newest value lost": 5, "checkpoint not lowered": 12}
+SEEDS = {"lost rename": 145, "newest value lost": 5, "checkpoint not lowered": 12, "delete horizon overflows": 34}
 """The first seed to try for the rarer bugs. A change in event order may change which seeds detect them."""
 
 
