@@ -94,10 +94,11 @@ class NetworkFaults:
     async def wait_until_reachable(self, host: str, port: int) -> None:
         while any(item.holds_requests or item.holds_responses for item in self.faults_for(host, port)):
             await self._changed.wait()
-        start_s = asyncio.get_running_loop().time()
+        clock = self._node.member.env.clock
+        start_s = clock.monotonic()
         with suppress(TimeoutError):
             while delay_s := sum(item.delay_s for item in self.faults_for(host, port)):
-                async with asyncio.timeout_at(start_s + delay_s):
+                async with asyncio.timeout(start_s + delay_s - clock.monotonic()):
                     await self._changed.wait()  # the removal of a delay ends the wait
 
     def opened(self, connection: OutgoingConnection) -> None:

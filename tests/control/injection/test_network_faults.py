@@ -14,8 +14,8 @@ from blumfeld.testing.simulation import Universe
 
 @pytest.mark.parametrize(("removed_after_s", "expected_s"), [(10, 10), (100, 60)])
 def test_a_new_connection_waits_until_the_delay_has_passed_or_is_removed(removed_after_s, expected_s):
-    node = MagicMock()
-    node.member.env = SimpleNamespace(network=MagicMock(WatchedNetwork, opened=[]))
+    node, universe = MagicMock(), Universe(0)
+    node.member.env = SimpleNamespace(network=MagicMock(WatchedNetwork, opened=[]), clock=universe.clock)
 
     async def connect():
         loop, faults = asyncio.get_running_loop(), NetworkFaults(node)
@@ -24,5 +24,5 @@ def test_a_new_connection_waits_until_the_delay_has_passed_or_is_removed(removed
         await faults.wait_until_reachable("kafka-2", 9092)
         return loop.time() - start_s
 
-    with closing(Universe(0)) as universe:
+    with closing(universe):
         assert round(universe.run(connect())) == expected_s
