@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Protocol
 from blumfeld.client.consumer.cursor import Cursor
 from blumfeld.client.errors import RequestFailed
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.testing.helpers.enums import without_enums
 
 if TYPE_CHECKING:
     from blumfeld.client.consumer.consumer import Consumed
@@ -40,6 +41,7 @@ class Watch:
         *,
         read_committed: bool,
     ) -> None:
+        topic = without_enums(topic)
         connection.read_topics.add(topic)
         self.connection = connection
         self.topic = topic
@@ -109,7 +111,9 @@ class WatchThroughConsume(Watch):
     def __init__(self, kafka: Consuming, connection: Connection, topic: str, *, read_committed: bool) -> None:
         super().__init__(connection, topic, read_committed=read_committed)
         self._kafka = kafka
+        self._given_topic = topic
+        """The test's own argument, because the replaced method may expect an enum member."""
 
     def _read_next(self) -> tuple[list[Consumed], bool]:
         __tracebackhide__ = True
-        return self._kafka.consume(self.topic, read_committed=self.read_committed), True
+        return self._kafka.consume(self._given_topic, read_committed=self.read_committed), True

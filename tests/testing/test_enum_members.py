@@ -20,6 +20,8 @@ KINDS = {
     "plain": lambda value: Enum("Name", {"MEMBER": value}).MEMBER,
 }
 WITHOUT_DECORATOR = {
+    "Kafka.assert_not_produced": "passes its topic to Watch",
+    "Kafka.assert_produced": "passes its topic to Watch",
     "Kafka.produce": "passes its topic to produce_messages",
     "Kafka.wait_until": "takes only a description",
     "OpenTransaction.__init__": "is not called by tests",
@@ -94,6 +96,14 @@ def test_topics_and_groups(client, member):
     client.wait_until_consumed(group, topic)
     client.delete_topic(topic)
     assert name not in client.topics()
+
+
+def test_a_replaced_method_still_receives_the_member(client, member):
+    consume, produce = client.consume, client.produce_messages
+    client.consume = lambda topic, **options: consume(topic.value, **options)
+    client.produce_messages = lambda topic, messages, **options: produce(topic.value, messages, **options)
+    client.produce(member("orders"), "tea")
+    client.assert_produced(member("orders"), "tea")
 
 
 def test_subjects_and_seeds(client, member):
