@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import secrets
 
-from blumfeld.testing.helpers.enums import accepts_enums
+from blumfeld.testing.helpers.enums import without_enums
 from blumfeld.testing.helpers.owners import owners
 
 collectors: dict[object, set[str]] = {}
 """The sets to which each name that a test generates is added, by their reader."""
 
 
-@accepts_enums
 def unique_name(prefix: str = "t") -> str:
     """Return a unique name for a topic, group or transactional ID.
 
@@ -21,7 +20,7 @@ def unique_name(prefix: str = "t") -> str:
     Returns:
         The prefix, a hyphen and 12 random hexadecimal digits.
     """
-    name = f"{prefix}-{secrets.token_hex(6)}"
+    name = f"{without_enums(prefix)}-{secrets.token_hex(6)}"
     if not owners.is_in_fixture:
         for names in list(collectors.values()):
             names.add(name)
