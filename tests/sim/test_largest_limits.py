@@ -19,6 +19,7 @@ BUSY_MAINTENANCE = {
     "log.cleanup.policy": "compact,delete",
     "log.roll.ms": "100",
     "log.cleaner.backoff.ms": "100",
+    "log.cleaner.min.cleanable.ratio": "0.01",
     "log.retention.check.interval.ms": "500",
     "log.segment.delete.delay.ms": "100",
     "offsets.retention.check.interval.ms": "500",
@@ -87,7 +88,7 @@ async def work(broker, case):
     for group in GROUPS if case.scope == "group" else ():
         await configure(broker, ConfigResourceType.GROUP, group, case.own)
     await join_groups(broker)
-    for value in (b"old", None, b"new"):
+    for value in (b"old", None, None, b"new"):
         await write_transaction(broker, value)
         await read_and_commit(broker)
         await asyncio.sleep(1.0)
