@@ -6,7 +6,9 @@ Each request uses a new connection.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -68,16 +70,41 @@ class Control:
     tell = send
 
     def _request(self, verb: str, arguments: dict[str, Any], *, wait_for_response: bool) -> Any:
+        with self._sent(verb, arguments) as read_response:
+            return read_response() if wait_for_response else None
+
+    @contextmanager
+    def _sent(self, verb: str, arguments: dict[str, Any]) -> Iterator[Callable[[], Any]]:
+        """Send a request, and yield the function that reads its response."""
+
+        def read_response() -> Any:
+            response = connection.getresponse()
+            return decode_response(self._name, response.status, response.read())
+
         url = urlsplit(endpoint_url(self._name, self.url, verb))
         connection = http_client().HTTPConnection(url.hostname or "", url.port, timeout=self.timeout_s)
         try:
             body = json.dumps(arguments).encode()
             connection.request("POST", url.path, body, {"Content-Type": "application/json"})
-            if not wait_for_response:
-                return None
-            response = connection.getresponse()
-            return decode_response(self._name, response.status, response.read())
+            yield read_response
         except OSError as error:
             raise no_response(self._name, error) from error
         finally:
             connection.close()
+
+
+def call_each(controls: Sequence[Control], verb: str, /, **arguments: Any) -> list[Any]:
+    """Return the responses of the nodes that respond. The requests are sent first, so that the nodes work at once."""
+    readers: list[Callable[[], Any]] = []
+    responses = []
+    with suppress(Exception), ExitStack() as connections:  # a test's mocks can raise anything
+        for control in controls:
+            if type(control) is not Control:  # another class can have its own `call`
+                readers.append(partial(control.call, verb, **arguments))
+            elif not control._is_paused():
+                with suppress(Exception):
+                    readers.append(connections.enter_context(control._sent(verb, arguments)))
+        for read_response in readers:
+            with suppress(Exception):
+                responses.append(read_response())
+    return responses
