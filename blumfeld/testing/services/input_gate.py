@@ -23,10 +23,11 @@ if TYPE_CHECKING:
     from blumfeld.testing.services.output import Output
     from blumfeld.testing.services.reading import Reading, Snapshot
 
-_STEP_S: Final = 0.005
+_STEP_S: Final = 0.01
 _MIN_HOLD_S: Final = 0.02
 """The time that a logger has to empty its queue."""
-_RENEWAL_S: Final = 0.25
+_RENEWAL_S: Final = 0.1
+"""Much shorter than the lease, because a hold omits a new topic that the broker does not know yet."""
 
 
 class Release(NamedTuple):
@@ -37,13 +38,18 @@ class Release(NamedTuple):
 
 
 class InputGate:
-    """The hold of one start."""
+    """The hold of one start.
+
+    Attributes:
+        has_consumer: Whether a new connection has fetched or used a group. An earlier scan would only slow the gate.
+    """
 
     def __init__(self, reading: Reading, output: Output, errors: ErrorWatch) -> None:
         self._reading, self._output, self._errors = reading, output, errors
         self._releases: dict[str, Release] = {}
         """The release of each connection, oldest first."""
         self._renewal_due_s = 0.0
+        self.has_consumer = False
 
     @contextmanager
     def holding(self) -> Iterator[None]:
@@ -63,15 +69,19 @@ class InputGate:
         return [release for name, release in self._releases.items() if not self._reading.is_foreign(name)]
 
     def _release_held(self) -> None:
-        waiting = self._reading.first_record_ages(self._reading.new_connections())
-        if ages_s := [age_s for name, age_s in waiting.items() if name not in self._releases]:
-            sleep(_MIN_HOLD_S - min(max(0.0, *ages_s), _MIN_HOLD_S))
-            self._note_release()
+        found = self._reading.new_connections()
+        ages_s = [age_s for name, age_s in self._reading.first_record_ages(found).items() if name not in self._releases]
+        if ages_s:
+            held_s = max(0.0, *ages_s)
+            sleep(max(0.0, _MIN_HOLD_S - held_s))
+            if not self._reading.has_all_partitions(found):  # fetches may have reached other brokers meanwhile
+                found = self._reading.new_connections()
+            self._note_release(self._reading.snapshot(found))
         if ages_s or now_s() >= self._renewal_due_s:
             self._renew()
+        self.has_consumer |= any(each.reads or each.groups for each in found)
 
-    def _note_release(self) -> None:
-        snapshot = self._reading.snapshot()
+    def _note_release(self, snapshot: Snapshot) -> None:
         self._output.catch_up()
         if all(map(self._reading.is_foreign, self._releases)):  # otherwise it may be printing an error about a record
             self._output.end_entry()
