@@ -69,6 +69,7 @@ class _PartitionFetchState:
         "corrupt_offset",
         "is_throttled",
         "lacks_room",
+        "later_epoch_offset",
         "leader_epoch",
         "partition",
         "ready_at",
@@ -89,6 +90,12 @@ class _PartitionFetchState:
         self.is_throttled = False
         self.corrupt_offset = -1
         """The fetch offset for which a corrupt batch was last reported."""
+        self.later_epoch_offset = -1
+        """The fetch offset at which the leader last sent a batch of a later leader epoch.
+
+        A leader that was replaced rejects the next fetch. If it sends the batch again, the batch is part of its own
+        log, and the follower must copy it to catch up.
+        """
         self.truncated_to = -1
         """The offset to which the log was last truncated because it diverged from this leader's."""
         self.lacks_room = False
@@ -272,10 +279,16 @@ class FollowerFetchState:
         log = partition.log
         end, start, high_watermark = log.log_end_offset, log.log_start_offset, log.high_watermark
         result = partition.append_as_follower(
-            data.records or b"", leader_high_watermark=data.high_watermark, leader_log_start=data.log_start_offset
+            data.records or b"",
+            leader_high_watermark=data.high_watermark,
+            leader_log_start=data.log_start_offset,
+            checks_epoch=end != state.later_epoch_offset,
         )
         if result.error is not ErrorCode.NONE:
-            if result.error in (ErrorCode.CORRUPT_MESSAGE, ErrorCode.OFFSET_OUT_OF_RANGE):
+            if result.error is ErrorCode.UNKNOWN_LEADER_EPOCH:
+                _log.warning("Fetching %r again because %s", partition, result.message)
+                state.later_epoch_offset, state.stale_request_number = end, self._session.request_number
+            elif result.error in (ErrorCode.CORRUPT_MESSAGE, ErrorCode.OFFSET_OUT_OF_RANGE):
                 self._report_corrupt(state, f"{result.error.name}: {result.message}")
             else:
                 _log.error(

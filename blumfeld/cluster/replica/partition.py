@@ -31,6 +31,7 @@ from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.primitives import NO_LEADER
 from blumfeld.storage.log.results import AppendResult, ReadResult
+from blumfeld.storage.log.unified_log import MAX_LEADER_EPOCH
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -527,21 +528,23 @@ class Partition:
         return (log.log_end_offset, epoch) if epoch >= 0 else (log.high_watermark, -1)
 
     def append_as_follower(
-        self, records: Records, *, leader_high_watermark: int, leader_log_start: int
+        self, records: Records, *, leader_high_watermark: int, leader_log_start: int, checks_epoch: bool = True
     ) -> AppendResult:
         """Append records fetched from the leader, and update the high watermark and log start offset.
 
-        `records` may be empty. The high watermark is capped at the local log end offset.
+        `records` may be empty. The high watermark is capped at the local log end offset. With `checks_epoch`, the
+        append stops before a batch of a later leader epoch.
         """
         assert self.role is _FOLLOWER
         log = self.log
         self.confirmed_epoch = self.leader_epoch
         if len(records):
-            result = log.append_as_follower(records, self.leader_epoch)
+            max_epoch = self.leader_epoch if checks_epoch else MAX_LEADER_EPOCH
+            result = log.append_as_follower(records, max_epoch)
             if result.error is ErrorCode.OFFSET_OUT_OF_RANGE and self._restart_at_straddling_batch(
                 records, leader_log_start
             ):
-                result = log.append_as_follower(records, self.leader_epoch)
+                result = log.append_as_follower(records, max_epoch)
             if result.error is not _NONE:
                 return result
         else:

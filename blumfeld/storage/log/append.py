@@ -428,7 +428,7 @@ def _split_fetched(log: Log, records: Buffer, leader_epoch: int) -> tuple[list[R
             if batches:
                 break
             raise AppendRejected(
-                ErrorCode.CORRUPT_MESSAGE,
+                ErrorCode.UNKNOWN_LEADER_EPOCH,
                 f"the fetched batch at offset {batch.base_offset} has leader epoch {batch.leader_epoch}, but the "
                 f"partition's leader epoch is {leader_epoch}",
             )

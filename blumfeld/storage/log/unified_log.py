@@ -429,7 +429,7 @@ class Log:
         """Append batches that were fetched from the leader, without modifying them. Ignore an incomplete last batch.
 
         The result is OFFSET_OUT_OF_RANGE if the batches start below the log end offset. The append stops before a batch
-        whose epoch is above `leader_epoch`, and the result is CORRUPT_MESSAGE if that is the first batch.
+        whose epoch is above `leader_epoch`, and the result is UNKNOWN_LEADER_EPOCH if that is the first batch.
         """
         return append.append_as_follower(self, records, leader_epoch, self.log_dir.clock.time_ms())
 

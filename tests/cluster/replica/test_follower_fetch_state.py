@@ -640,37 +640,46 @@ def test_strays_are_deleted(world: FakeCluster) -> None:
     assert [log.topic for log in world[2].logs.logs()] == ["t"]
 
 
-@pytest.mark.parametrize("valid_batches", [0, 1, 2])
-def test_follower_stops_before_a_batch_of_a_later_leader_epoch(
-    world: FakeCluster, caplog: pytest.LogCaptureFixture, valid_batches: int
-) -> None:
+def produce_with_later_epoch(world: FakeCluster, offset: int) -> int:
+    """Write three batches in epoch 0, give the one at `offset` epoch 1, and return the file position of that epoch."""
     world.create_topic([1, 2])
     segment, positions = world[1].partition().log.active, []
     for value in "abc":
-        positions.append(segment.size)
+        positions.append(segment.size + LEADER_EPOCH_AT)
         world[1].produce(value)
-    epoch_position = positions[valid_batches] + LEADER_EPOCH_AT
-    segment.data.use().write_at(epoch_position, (1).to_bytes(4))
+    segment.data.use().write_at(positions[offset], (1).to_bytes(4))
+    return positions[offset]
 
-    for _ in range(4):
-        world[2].fetch(world[1])
-        assert world[2].partition().log_end_offset == valid_batches
-        world.clock.advance(ms=1000)
-    assert caplog.text.count("has leader epoch 1, but the partition's leader epoch is 0") == 1
+
+@pytest.mark.parametrize("offset", [0, 1, 2])
+def test_follower_stops_before_a_batch_of_a_later_leader_epoch(world: FakeCluster, offset: int) -> None:
+    epoch_position = produce_with_later_epoch(world, offset)
+
+    world[2].fetch(world[1])
+    assert world[2].partition().log_end_offset == offset
 
     # Replication resumes once the leader sends the batch of its own epoch.
-    segment.data.use().write_at(epoch_position, (0).to_bytes(4))
+    world[1].partition().log.active.data.use().write_at(epoch_position, (0).to_bytes(4))
+    world.clock.advance(ms=1000)
     world[2].fetch(world[1], times=2)
     assert bytes_of(world, 2) == bytes_of(world, 1)
 
 
-@pytest.mark.parametrize(
-    ("elections", "cause"),
-    [(0, "has leader epoch 2, but"), (3, "a batch at or after offset 1 has a wrong leader epoch")],
-    ids=["future-epoch", "past-epoch"],
-)
+@pytest.mark.parametrize("offset", [0, 1])
+def test_follower_copies_a_later_leader_epoch_that_the_leader_has_stored(world: FakeCluster, offset: int) -> None:
+    produce_with_later_epoch(world, offset)
+
+    for _ in range(5):
+        world[2].fetch(world[1])
+        world.clock.advance(ms=1000)
+
+    assert world[1].partition().high_watermark == 3
+    assert bytes_of(world, 2) == bytes_of(world, 1)
+
+
+@pytest.mark.parametrize("elections", [0, 3], ids=["future-epoch", "past-epoch"])
 def test_corrupt_leader_epoch_is_logged_and_fixed_by_the_next_leader(
-    world: FakeCluster, caplog: pytest.LogCaptureFixture, elections: int, cause: str
+    world: FakeCluster, caplog: pytest.LogCaptureFixture, elections: int
 ) -> None:
     world.create_topic([1, 2, 3])
     world[1].produce("a")
@@ -681,8 +690,6 @@ def test_corrupt_leader_epoch_is_logged_and_fixed_by_the_next_leader(
     for _ in range(elections):
         world.elect(1, [1, 3])
     segment.data.use().write_at(position + 15, b"\x02")
-    if not elections:  # A follower rejects a future epoch, but may have stored one under an earlier release.
-        world[2].partition().log.append_as_follower(bytes_of(world, 1))
 
     def follow(leader: int) -> None:
         for _ in range(20):
@@ -694,7 +701,7 @@ def test_corrupt_leader_epoch_is_logged_and_fixed_by_the_next_leader(
     with caplog.at_level("INFO"):
         follow(1)
     assert caplog.text.count("from log end offset 2 to offset 1") == 1
-    assert caplog.text.count(cause) == 1
+    assert caplog.text.count("a batch at or after offset 1 has a wrong leader epoch") == 1
     world.elect(3, [3])
     follow(3)
     assert bytes_of(world, 2) == bytes_of(world, 3)
