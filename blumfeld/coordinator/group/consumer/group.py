@@ -43,6 +43,8 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
         self.static_members: dict[str, str] = {}
+        self.former_instances: dict[str, str] = {}
+        """The member ID for each instance ID that a current member has exchanged for another. Not persisted."""
         self.partition_owners: dict[bytes, dict[int, str]] = {}
         self.assignors: dict[str, int] = {}
         """The number of members that prefer each server-side assignor."""
@@ -123,6 +125,10 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         member_id = None if instance_id is None else self.static_members.get(instance_id)
         return None if member_id is None else self.members.get(member_id)
 
+    def last_owner(self, instance_id: str) -> ConsumerMember | None:
+        """Return the member that has this instance ID, or else the one that has exchanged it for another."""
+        return self.static_member(instance_id) or self.members.get(self.former_instances.get(instance_id, ""))
+
     def has_room_for(self, member_id: str, instance_id: str | None, max_size: int) -> bool:
         """Return whether the size limit admits a member. A static member that restarts takes its previous place."""
         return len(self.members) < max_size or member_id in self.members or self.static_member(instance_id) is not None
@@ -197,7 +203,10 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         self._count(before, -1)
         self._count(member, 1)
         self._release_instance_id(before)
+        if before is not None and before.instance_id is not None:
+            self.former_instances[before.instance_id] = member.member_id
         if member.instance_id is not None:
+            self.former_instances.pop(member.instance_id, None)
             self.static_members[member.instance_id] = member.member_id
         return before
 
@@ -205,6 +214,7 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         member = super().remove_member(member_id)
         self._count(member, -1)
         self._release_instance_id(member)
+        self.former_instances = {name: owner for name, owner in self.former_instances.items() if owner != member_id}
         return member
 
     def _release_instance_id(self, member: ConsumerMember | None) -> None:

@@ -71,7 +71,7 @@ class Membership:
                     ErrorCode.UNKNOWN_MEMBER_ID, f"Member {member_id} is not a member of group {group.group_id}."
                 )
             return member or ConsumerMember(member_id)
-        existing = group.static_member(instance_id)
+        existing = group.static_member(instance_id) if may_join else group.last_owner(instance_id)
         if not may_join:
             if existing is None:
                 raise RequestRejected(

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.coordinator.group.consumer.members import Member
+from blumfeld.protocol.errors import ErrorCode
+from tests.coordinator.group.consumer.members import Member, heartbeat
 from tests.coordinator.group.harness import GroupHarness
 
 
@@ -22,3 +23,18 @@ def test_new_member_can_use_a_former_instance_id(is_absent: bool) -> None:
 
     members = world.machine.consumer.describe("g").members
     assert {member.member_id: member.instance_id for member in members} == {"ada": "two", "bob": "one"}
+
+
+@pytest.mark.parametrize("epoch", [1, -1, -2])
+def test_former_instance_id_fences_others_until_its_member_leaves(epoch: int) -> None:
+    world = GroupHarness()
+    ada = Member(world, "ada", instance_id="one")
+    ada.join().ok()
+    ada.instance_id = "two"
+    ada.join().ok()
+    request = {"group_id": "g", "member_id": "bob", "instance_id": "one", "member_epoch": epoch}
+
+    assert heartbeat(world, **request).error == ErrorCode.FENCED_INSTANCE_ID
+
+    ada.leave().ok()
+    assert heartbeat(world, **request).error == ErrorCode.UNKNOWN_MEMBER_ID
