@@ -48,13 +48,25 @@ def with_advertised_host(endpoints: Iterable[Endpoint], host: str) -> tuple[Endp
     return tuple(end._replace(host=host) if is_wildcard_address(end.host) else end for end in endpoints)
 
 
-def with_voter_address(endpoints: tuple[Endpoint, ...], config: Config, node_id: int) -> tuple[Endpoint, ...]:
-    """Give the first controller listener this node's address in `controller.quorum.voters`, if it has no host.
+async def controller_endpoints(
+    config: Config, listeners: Listeners, node_id: int, names: Resolver
+) -> tuple[Endpoint, ...]:
+    """Return the advertised controller listeners. If the first has no host, it gets this node's static voter address.
 
     The other nodes already use that address, whereas the host's own name may be unknown to them (KAFKA-20380).
     """
+    endpoints = listeners.controller_advertised
+    if not any(is_wildcard_address(end.host) for end in endpoints):
+        return endpoints
     voter = next((voter for voter in parse_voters(config) if voter.id == node_id), None)
     if voter is None or not voter.port or is_wildcard_address(voter.host):
+        return endpoints
+    broker_hosts = [
+        listeners.advertised_for(end).host for end in listeners.broker if end.name == listeners.inter_broker
+    ]
+    is_loopback_broker = any(is_loopback(host) and not is_wildcard_address(host) for host in broker_hosts)
+    if is_loopback_broker and not is_loopback(voter.host) and await _is_remote(names, voter.host):
+        # Given a NAT address, `check_broker_reachable` would stop the other loopback brokers of this host.
         return endpoints
     first, _ = controllers_listener(config)
     return tuple(

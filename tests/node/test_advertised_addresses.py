@@ -11,10 +11,10 @@ from blumfeld.config.listeners import Endpoint, parse_listeners
 from blumfeld.node.advertised_addresses import (
     check_broker_reachable,
     check_controller_reachable,
+    controller_endpoints,
     is_own_quorum,
     own_host,
     with_advertised_host,
-    with_voter_address,
 )
 from blumfeld.node.errors import StartError
 from blumfeld.protocol.keys import ApiKey
@@ -166,10 +166,24 @@ async def test_loopback_broker_is_accepted_with_local_or_fenced_peers() -> None:
         ),
     ],
 )
-def test_voter_address_replaces_only_the_first_controller_listener_without_a_host(settings, expected) -> None:
+async def test_voter_address_replaces_only_the_first_controller_listener_without_a_host(settings, expected) -> None:
     config = load(settings=[CONTROLLER, EVERYWHERE, VOTERS, *settings])
-    endpoints = with_voter_address(parse_listeners(config).controller_advertised, config, 2)
+    endpoints = await controller_endpoints(config, parse_listeners(config), 2, KnownNames(NETWORK))
     assert [str(end) for end in endpoints] == expected
+
+
+@pytest.mark.parametrize(
+    ("address", "expected"), [("10.9.0.2", "kafka-2"), ("10.0.0.7", "10.0.0.7")], ids=["direct", "NAT"]
+)
+async def test_voter_address_does_not_stop_loopback_brokers_of_one_host(address: str, expected: str) -> None:
+    names = KnownNames(NETWORK, address=address)
+    config = load(settings=[CONTROLLER, VOTERS, "listeners=PLAINTEXT://localhost:9192,CONTROLLER://:9093"])
+    endpoints = await controller_endpoints(config, parse_listeners(config), 2, names)
+    (registered,) = with_advertised_host(endpoints, address)
+
+    cluster = ClusterImage({2: broker(2, "localhost", 9192)}, {2: controller(2, registered.host)})
+    await check_broker_reachable(cluster, 1, RegisteredEndpoint("PLAINTEXT", "localhost", 9092, 0), names)
+    assert registered.host == expected
 
 
 def test_controller_describes_itself_with_its_voter_address() -> None:
