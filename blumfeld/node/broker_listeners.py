@@ -92,10 +92,13 @@ class BrokerListeners:
                     raise
                 if endpoint.name in stored:
                     await self._add(stored[endpoint.name], self._static)
+        if self._default is not None:  # a script that waits for the port starts its clients now
+            await self._assign_loopbacks(tuple(self._open))
 
     async def follow(self) -> None:
         """Open and close listeners to match the dynamic `listeners` config, now and whenever that config changes."""
-        await self._assign_loopbacks(self._desired)
+        if self._default is None:
+            await self._assign_loopbacks(self._desired)
         self._follows = True
         self._schedule()
         if self._task is not None:

@@ -7,6 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from blumfeld.cluster.membership.broker_lifecycle import BrokerLifecycle
 from blumfeld.env.environment import Env
 from blumfeld.env.resolver import Resolver
 from blumfeld.launch.settings.planning import StartOptions
@@ -134,3 +135,15 @@ def test_a_free_port_is_also_free_on_ipv6_unless_that_is_disabled(monkeypatch, c
     monkeypatch.setattr(ports, "bind_error", lambda *address: errors.get(address))
     monkeypatch.setattr(ports, "_claim", lambda port: True)
     assert ports.free_port("127.0.0.1") == ports.FIRST_PORT + chosen
+
+
+async def test_both_addresses_are_bound_before_the_broker_waits_for_the_controller(monkeypatch):
+    port, bound, caught_up = ports.free_port("127.0.0.1"), [], BrokerLifecycle.caught_up
+
+    async def record_and_wait(lifecycle):
+        bound.extend(host for host in ("127.0.0.1", "::1") if not ports.is_free(host, port))
+        await caught_up(lifecycle)
+
+    monkeypatch.setattr(BrokerLifecycle, "caught_up", record_and_wait)
+    async with started(port=port):
+        assert bound == ["127.0.0.1", "::1"]
