@@ -15,7 +15,13 @@ if TYPE_CHECKING:
     from blumfeld.node.ready_file import Ready
 
 START_TIMEOUT_S: Final = 90.0
-_INPUT_WARNINGS: Final = (" Seed topic", "Warning: --", "Warning: ACL rule ", "Warning: The seed ")
+_INPUT_WARNINGS: Final = (
+    " Seed topic",
+    "Warning: --",
+    "Warning: ACL rule ",
+    "Warning: The seed ",
+    " cannot also accept connections on ",
+)
 _VARIABLE_WARNING: Final = "Warning: The test brokers "
 _CONTROL_PORT_VARIABLE: Final = "KAFKA_BLUMFELD_CONTROL_PORT"
 
@@ -110,7 +116,7 @@ def open_control_port(broker: UpProcess, ready: Ready, cleanup: ExitStack) -> st
 
 
 def show_seed_warnings(log_file: str) -> None:
-    """Print the warnings about the seed and about options without effect, which matter even if the command succeeds."""
+    """Print warnings about the seed, ineffective options and a busy port, which matter even if the command succeeds."""
     from blumfeld.launch.processes.broker_warnings import find_warnings
 
     with suppress(OSError), open(log_file, encoding="utf-8", errors="replace") as log:

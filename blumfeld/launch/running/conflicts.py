@@ -50,7 +50,12 @@ def check_ports_free(
             continue
         message = explain_bind_error(host, port, error)
         if (port_owner(port) or "blumfeld").startswith("blumfeld"):  # only Linux shows the owner
-            if IS_SUPPORTED and node_id is not None:
+            if host == "::1" and bind_error(LOOPBACK, port) is not None:
+                message += (
+                    f". A default listener on {LOOPBACK} also binds ::1. To run both brokers, start that one second, "
+                    f"or give it an explicit listener, such as `--set listeners=PLAINTEXT://{LOOPBACK}:{port}`"
+                )
+            elif IS_SUPPORTED and node_id is not None:
                 message += f". {advise_finding_owner((host, port))}"
             elif IS_SUPPORTED:
                 message += f". If `blumfeld up` started it, `blumfeld down -b {format_address((host, port))}` stops it"

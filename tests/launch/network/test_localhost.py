@@ -1,5 +1,6 @@
 """Tests real clients and brokers in a namespace whose hosts file gives `localhost` both loopback addresses."""
 
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -8,6 +9,7 @@ import pytest
 from confluent_kafka import Producer
 
 from blumfeld.testing import Cluster
+from tests.cli.shell import blumfeld
 from tests.helpers.own_network import has_network_namespaces, in_network_namespace
 
 TIMEOUT_S = 60
@@ -38,8 +40,18 @@ def brokers_start_quietly_without_ipv6():
             assert "::1" not in cluster.brokers[1].process.tail()
 
 
+def run_warns_of_another_program_on_ipv6():
+    with socket.create_server(("::1", 9092), family=socket.AF_INET6):
+        done = blumfeld("run", "--port", "9092", "--", "true")
+    assert done.returncode == 0
+    assert "::1 port 9092" in done.stderr
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("scenario", [clients_connect_at_the_first_attempt, brokers_start_quietly_without_ipv6])
+@pytest.mark.parametrize(
+    "scenario",
+    [clients_connect_at_the_first_attempt, brokers_start_quietly_without_ipv6, run_warns_of_another_program_on_ipv6],
+)
 def test_in_a_namespace(scenario, tmp_path):
     if not has_network_namespaces() or not Path("/proc/net/if_inet6").exists():
         pytest.skip("needs network namespaces and IPv6")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+
 import pytest
 
 from blumfeld.launch.running import conflicts
@@ -79,3 +81,14 @@ def test_a_busy_port_gets_only_the_advice_that_can_help(
 @pytest.mark.parametrize(("host", "shown"), [("", "127.0.0.1"), ("::", "127.0.0.1"), ("::1", "[::1]"), ("a", "a")])
 def test_an_address_is_shown_as_a_local_client_needs_it(host, shown):
     assert format_address((host, 1)) == f"{shown}:1"
+
+
+@pytest.mark.usefixtures("ports")
+@pytest.mark.parametrize("is_ipv4_busy", [True, False])
+def test_down_is_not_advised_for_the_ipv6_socket_of_a_default_listener(machine, monkeypatch, is_ipv4_busy):
+    in_use = OSError(errno.EADDRINUSE, "in use")
+    monkeypatch.setattr(conflicts, "IS_SUPPORTED", True)
+    monkeypatch.setattr(conflicts, "bind_error", lambda host, _: in_use if host == "::1" or is_ipv4_busy else None)
+    message = refusal(check_ports_free, machine.node("id 7", nodes=[NodeRecord(1, [("::1", 9092)])]), None)
+    assert ("listeners=PLAINTEXT://127.0.0.1:9092" in message) == is_ipv4_busy
+    assert ("blumfeld down" in message) != is_ipv4_busy
