@@ -247,7 +247,23 @@ def exceeded_bounds(config: Config, configs: Mapping[str, str]) -> dict[str, str
     return exceeded
 
 
+def overriding_properties(config: Config, configs: Mapping[str, str]) -> dict[str, str]:
+    """Return the names of a group's configs that cannot apply, each with the broker property that replaces it.
+
+    Besides those out of bounds, that is a heartbeat interval that reaches a capped session timeout. Members would
+    expire between their heartbeats.
+    """
+    overriding = exceeded_bounds(config, configs)
+    for kind in ("consumer", "share", "streams"):
+        session, heartbeat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"
+        if session in overriding and heartbeat in configs:
+            interval_ms = config.int(overriding[heartbeat]) if heartbeat in overriding else int(configs[heartbeat])
+            if interval_ms >= config.int(overriding[session]):
+                overriding[heartbeat] = f"group.{heartbeat}"
+    return overriding
+
+
 def within_bounds(config: Config, configs: Mapping[str, str]) -> dict[str, str]:
     """Return a group's configs as they apply. The broker's bounds may have narrowed since they were stored."""
-    capped = {name: str(config.int(bound)) for name, bound in exceeded_bounds(config, configs).items()}
+    capped = {name: str(config.int(bound)) for name, bound in overriding_properties(config, configs).items()}
     return {**configs, **capped}

@@ -68,10 +68,10 @@ class ImageMetadata:
         for resource in changed:
             if resource.type != ConfigResourceType.GROUP:
                 continue
-            from blumfeld.config.group_options import exceeded_bounds
+            from blumfeld.config.group_options import overriding_properties
 
             stored = image.configs.of(resource)
-            for name, bound in exceeded_bounds(self._config, stored).items():
+            for name, bound in overriding_properties(self._config, stored).items():
                 _log.warning(
                     "Group %r sets %s=%s, but gets %d because of the broker's %s. Change one of the two",
                     resource.name,

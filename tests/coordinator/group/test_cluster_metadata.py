@@ -40,3 +40,17 @@ def test_share_partitions_use_the_capped_values():
     }
     expected = ShareGroupLimits(max_deliveries=10, max_in_flight=4_000, lock_duration_ms=15_000)
     assert ShareGroupLimits.of(Config([]), stored) == expected
+
+
+@pytest.mark.parametrize("kind", ["consumer", "share", "streams"])
+@pytest.mark.parametrize(("stored", "applied"), [(9_999, 9_999), (10_000, 5_000), (15_000, 5_000), (20_000, 5_000)])
+def test_heartbeat_interval_stays_below_a_capped_session_timeout(kind, stored, applied, caplog):
+    session, heartbeat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"
+    lowered = {f"group.{kind}.{bound}session.timeout.ms": "10000" for bound in ("min.", "", "max.")}
+    config = SimpleNamespace(int=lambda name: int(lowered.get(name, Config([]).int(name))))
+    image = SimpleNamespace(configs=ConfigsImage({GROUP: {session: "60000", heartbeat: str(stored)}}))
+    metadata = ImageMetadata(SimpleNamespace(image=image), config)
+    assert metadata.configs(GROUP.name) == {session: "10000", heartbeat: str(applied)}
+
+    metadata.warn_of_capped_configs([GROUP], image)
+    assert (f"{heartbeat}={stored}, but gets {applied}" in caplog.text) == (applied != stored)
