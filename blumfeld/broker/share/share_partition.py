@@ -147,7 +147,11 @@ class SharePartition:
             return
         self._state_epoch = state.state_epoch
         if state.start_offset != NO_START_OFFSET:
-            self._begin(state.start_offset, state)
+            if state.start_offset < self.partition.log_start_offset and not state.state_batches:
+                # The lag is computed from the stored offset, and would count deleted records until the next delivery.
+                self._initialize_start(self.partition.log_start_offset)
+            else:
+                self._begin(state.start_offset, state)
             return
         reset, log = self._limits().reset, self.partition.log
         if reset.startswith(BY_DURATION):

@@ -5,6 +5,9 @@ from __future__ import annotations
 import asyncio
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import Mock
+
+import pytest
 
 from blumfeld.broker.api.share_fetch import ShareFetchOperation, run_to_completion
 from blumfeld.broker.share.share_partition import SharePartition
@@ -155,3 +158,15 @@ async def test_waiting_member_acquires_records_released_by_another() -> None:
     assert [(part.first_offset, part.delivery_count) for part in answer.acquired_records] == [(0, 2)]
     purgatory.close()
     await sharing.stop()
+
+
+@pytest.mark.parametrize(("log_start", "written"), [(0, []), (2, [2])])
+async def test_start_offset_below_the_log_start_is_corrected_in_the_stored_state(log_start, written) -> None:
+    world, states = FakeCluster(1), Mock(wraps=FakeShareCoordinator())
+    topic_id = world.create_topic([1])
+    sharing = SharePartitionManager(world.clock, load(profile="test"), world[1].replicas, states, cast(Any, None))
+    sharing.sessions.open(ADA, ("PLAINTEXT", 1))
+    shared = sharing.open("g", topic_id, 0)
+    shared.partition = Mock(wraps=shared.partition, log_start_offset=log_start)
+    await states.respond()
+    assert [call.args[1].start_offset for call in states.write.call_args_list] == written
