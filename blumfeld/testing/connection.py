@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from blumfeld.env.environment import Env
     from blumfeld.testing.cluster_state import ClusterState
     from blumfeld.testing.helpers.arguments import Seconds
+    from blumfeld.testing.helpers.enum_producer import EnumProducer
 
 T = TypeVar("T")
 
@@ -48,6 +49,8 @@ class Connection:
         checks: The functions that every wait and assertion calls. One raises an error if the test cannot pass any more.
         read_topics: The topics that were consumed or searched by an assertion.
         written_topics: The topics that were produced to.
+        alias_watchers: The task of each open transaction whose ID is an enum member.
+        group_aliases: The offsets that `commit_offsets` has copied to each group with the ID `str(member)`.
         session_start: For the client of `kafka_session`, the context in which it starts an external cluster's programs.
     """
 
@@ -63,6 +66,8 @@ class Connection:
         self.view = View()
         self.read_topics: set[str] = set()
         self.written_topics: set[str] = set()
+        self.alias_watchers: dict[EnumProducer, asyncio.Task[None]] = {}
+        self.group_aliases: dict[str, set[tuple[tuple[str, int], int]]] = {}
         self.session_start: Callable[[], AbstractContextManager[None]] | None = None
 
     @property

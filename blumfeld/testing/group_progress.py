@@ -18,6 +18,7 @@ from blumfeld.client.consumer.cursor import Cursor
 from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
 from blumfeld.testing import consumer_reads
 from blumfeld.testing.helpers import arguments, notices, polling
+from blumfeld.testing.helpers.enums import without_enums
 from blumfeld.testing.helpers.polling import timed_out
 from blumfeld.testing.scope import MissedCommit
 
@@ -39,7 +40,10 @@ _LATER_START: Final = (
 
 
 class Client(Protocol):
-    """The methods of `Kafka` that these functions call, which a subclass may have replaced."""
+    """The methods of `Kafka` that these functions call, which a subclass may have replaced.
+
+    They receive the test's own arguments, because a replaced method may expect an enum member.
+    """
 
     def offsets(self, topic: str) -> dict[int, int]: ...
 
@@ -96,7 +100,10 @@ def assert_committed(
     __tracebackhide__ = True
     timeout_s = _commit_timeout_s(timeout)
     offsets: dict[tuple[str, int], int] = {}
+    offset, partition = without_enums((offset, partition))
     end = kafka.offsets(topic).get(partition) if offset is None else offset
+    given_group = group
+    group, topic = without_enums((group, topic))
     if end is None:
         raise AssertionError(f"{topic} has no partition {partition}")
     first_offsets = connection.first_offsets(topic)
@@ -107,7 +114,7 @@ def assert_committed(
 
     def is_reached() -> bool:
         offsets.clear()
-        offsets.update(kafka.committed(group))
+        offsets.update(kafka.committed(given_group))
         position = offsets.get((topic, partition))
         if position is None or (first and position <= first):  # an earlier test may have committed that
             return False
@@ -138,6 +145,8 @@ def assert_consumed(kafka: Client, connection: Connection, group: str, topic: st
     __tracebackhide__ = True
     timeout_s = _commit_timeout_s(timeout)
     ends = dict(sorted(kafka.offsets(topic).items()))
+    given_group = group
+    group, topic = without_enums((group, topic))
     status = waiting.Observation(False, "")
     first_offsets = connection.first_offsets(topic)
     progress = waiting.Progress(connection.client, topic, first_offsets)
@@ -154,7 +163,7 @@ def assert_consumed(kafka: Client, connection: Connection, group: str, topic: st
     if sum(end - first_offsets.get(index, 0) for index, end in ends.items()) <= late:
         detail = " for this test" if first_offsets or late else ""
         raise AssertionError(f"expected group {group} to consume {topic}, but the topic is empty{detail}")
-    committed = {index: position for (name, index), position in kafka.committed(group).items() if name == topic}
+    committed = {index: position for (name, index), position in kafka.committed(given_group).items() if name == topic}
     if all(position <= first_offsets.get(index, -1) for index, position in committed.items()):
         raise AssertionError(f"expected group {group} to consume {topic}, but the topic has only aborted records")
     consumer_reads.note_if_never_fetched(connection, group, topic, ends)
@@ -184,6 +193,16 @@ def note_missing_coordinators(connection: Connection) -> None:
         )
 
 
+def without_unused_aliases(connection: Connection, groups: list[Summary]) -> list[Summary]:
+    """Omit the groups that hold only a copy of the offsets that `commit_offsets` got for an enum member."""
+
+    def is_copy(group: Summary) -> bool:
+        copied = connection.group_aliases.get(group.group_id)
+        return copied is not None and not group.members and copied.issuperset(group.committed.items())
+
+    return [group for group in groups if not is_copy(group)]
+
+
 def within_test(connection: Connection, group: Summary) -> Summary:
     """Leave the records of earlier tests out of a group's lag."""
     lags = dict(group.lags)
@@ -208,6 +227,7 @@ def wait_until_consumed(kafka: Client, connection: Connection, group: str, topic
     """Wait until a group has committed offsets past all records that a topic has now."""
     __tracebackhide__ = True
     ends = kafka.offsets(topic)
+    group, topic = without_enums((group, topic))
     description = f"group {group} has committed the end offsets {ends} of {topic}"
     progress = waiting.Progress(connection.client, topic, connection.first_offsets(topic))
     try:

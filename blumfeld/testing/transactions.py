@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from blumfeld.client.errors import ClientError
 from blumfeld.testing.helpers import arguments, dropped
 from blumfeld.testing.helpers.arguments import Headers, Key, Message, Timestamp, Value, to_wire_message
-from blumfeld.testing.helpers.enums import accepts_enums
+from blumfeld.testing.helpers.enums import accepts_enums, alias_of, without_enums
 
 if TYPE_CHECKING:
     from types import TracebackType
@@ -41,6 +41,7 @@ class OpenTransaction:
         note: Callable[[str], Awaitable[None]],
         ended: Callable[[str], Awaitable[None]],
         to_wire: Callable[[str, Sequence[Message]], list[WireMessage]] = _without_schemas,
+        group_aliases: dict[str, set[tuple[tuple[str, int], int]]] | None = None,
     ) -> None:
         self.transactional_id = producer.transactional_id
         self._producer = producer
@@ -49,6 +50,7 @@ class OpenTransaction:
         self._track_creation = note
         self._wait_for_end = ended
         self._to_wire = to_wire
+        self._group_aliases = {} if group_aliases is None else group_aliases
 
     def __enter__(self) -> OpenTransaction:
         self._run(self._producer.begin())
@@ -94,7 +96,6 @@ class OpenTransaction:
         positions: list[tuple[int, int]] = self._run(send())
         return positions
 
-    @accepts_enums
     def commit_offsets(self, group: str, offsets: Mapping[tuple[str, int], int]) -> None:
         """Commit a consumer group's offsets as part of the transaction.
 
@@ -105,7 +106,11 @@ class OpenTransaction:
         Raises:
             RequestFailed: If the coordinator rejects the offsets or the producer was fenced.
         """
-        self._run(self._producer.commit_offsets(arguments.text("group", group), offsets))
+        name, offsets = arguments.text("group", group), without_enums(offsets)
+        self._run(self._producer.commit_offsets(name, offsets))
+        if alias := alias_of(group):  # the consumer may start later, so its spelling is not known yet
+            self._run(self._producer.commit_offsets(alias, offsets))
+            self._group_aliases.setdefault(alias, set()).update(offsets.items())
 
     def commit(self) -> None:
         """Commit the transaction and wait until its records are visible to read_committed consumers.

@@ -7,8 +7,9 @@ from enum import Enum, StrEnum
 
 import jwt
 import pytest
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, KafkaException, Producer
 
+from blumfeld.client.errors import RequestFailed
 from blumfeld.testing import Clients, Cluster, ErrorCode, Kafka, OpenTransaction, SchemaRegistry, unique_name
 from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.enums import accepts_enums, without_enums
@@ -20,11 +21,16 @@ KINDS = {
     "plain": lambda value: Enum("Name", {"MEMBER": value}).MEMBER,
 }
 WITHOUT_DECORATOR = {
+    "Kafka.assert_committed": "passes its names to group_progress",
+    "Kafka.assert_consumed": "passes its names to group_progress",
     "Kafka.assert_not_produced": "passes its topic to Watch",
     "Kafka.assert_produced": "passes its topic to Watch",
     "Kafka.produce": "passes its topic to produce_messages",
+    "Kafka.transaction": "needs str(member) too",
     "Kafka.wait_until": "takes only a description",
+    "Kafka.wait_until_consumed": "passes its names to group_progress",
     "OpenTransaction.__init__": "is not called by tests",
+    "OpenTransaction.commit_offsets": "needs str(member) too",
     "World.log": "takes only a description",
     "World.start": "passes its name to Universe.host, and its other arguments to the service",
 }
@@ -90,6 +96,8 @@ def test_topics_and_groups(client, member):
         transaction.produce(topic, "coffee")
         transaction.commit_offsets(group, {(topic, 0): 2})
     assert transaction.transactional_id == name
+    assert [each.transactional_id for each in client.transactions()] == [name]
+    assert [each.group_id for each in client.groups()] == [group.value]
     assert client.committed(group) == client.committed(group.value) == {(name, 0): 2}
     client.assert_committed(group, topic, 2)
     client.assert_consumed(group, topic)
@@ -104,6 +112,61 @@ def test_a_replaced_method_still_receives_the_member(client, member):
     client.produce_messages = lambda topic, messages, **options: produce(topic.value, messages, **options)
     client.produce(member("orders"), "tea")
     client.assert_produced(member("orders"), "tea")
+
+
+def test_replaced_offset_methods_still_receive_the_member(client, member):
+    offsets, committed = client.offsets, client.committed
+    client.produce("orders", "tea")
+    with client.transaction() as transaction:
+        transaction.commit_offsets("billing", {("orders", 0): 1})
+    client.offsets = lambda topic: offsets(topic.value)
+    client.committed = lambda group: committed(group.value)
+    for check in (client.assert_committed, client.assert_consumed, client.wait_until_consumed):
+        check(member("billing"), member("orders"))
+
+
+@pytest.mark.parametrize("is_open", [False, True])
+@pytest.mark.parametrize("is_member_first", [False, True])
+@pytest.mark.parametrize("other", ["billing", "Name.MEMBER", KINDS["mixin"]("billing")], ids=repr)
+def test_a_member_and_each_spelling_fence_each_other(client, other, is_member_first, is_open):
+    name = KINDS["mixin"]("billing")
+    first, second = map(client.transaction, (name, other) if is_member_first else (other, name))
+    first.produce("orders", "tea")
+    if not is_open:
+        first.abort()
+    second.produce("orders", "coffee")
+    with pytest.raises(RequestFailed, match=r"FENCED|EPOCH"):
+        first.commit() if is_open else first.produce("orders", "tea")
+    second.commit()
+    assert [record.value for record in client.consume("orders", read_committed=True)] == [b"coffee"]
+
+
+@pytest.mark.slow
+def test_ids_that_are_shared_with_confluent_kafka(kafka_cluster):
+    kafka, name = kafka_cluster().kafka, KINDS["mixin"]("billing")
+    servers = {"bootstrap.servers": kafka.bootstrap_servers}
+    kafka.produce("orders", "skipped")
+    with kafka.transaction() as transaction:
+        transaction.commit_offsets(name, {("orders", 0): 1})
+    kafka.transaction(name).produce("orders", "aborted")
+    kafka.produce("orders", "tea")
+
+    # The new producer aborts the open transaction, without another call of `kafka`.
+    producer = Producer({**servers, "transactional.id": name})
+    producer.init_transactions(20)
+    consumer = Consumer({**servers, "group.id": name, "auto.offset.reset": "earliest"})
+    consumer.subscribe(["orders"])
+    message = consumer.poll(20)
+    consumer.close()
+    assert message.value() == b"tea"
+    assert str(name) in [each.group_id for each in kafka.groups()]
+
+    producer.begin_transaction()
+    producer.produce("orders", "fenced")
+    producer.flush()
+    kafka.transaction(name).produce("orders", "left open")
+    with pytest.raises(KafkaException, match="fenced"):
+        producer.commit_transaction(20)
 
 
 def test_subjects_and_seeds(client, member):

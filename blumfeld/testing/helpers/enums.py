@@ -28,6 +28,11 @@ def without_enums(argument: Any) -> Any:
         return argument
 
 
+def alias_of(name: object) -> str | None:
+    """Return `str(member)` for a string member that has another value. confluent-kafka uses that as an ID."""
+    return str(name) if isinstance(name, str) and isinstance(name, Enum) and str(name) != name else None
+
+
 def _convert(item: Any) -> Any:
     if isinstance(item, Enum):
         # As in `json`, a member that is a string means that string, even if `__new__` gave it another value.
