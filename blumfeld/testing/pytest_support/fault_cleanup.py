@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Generator
+from contextlib import suppress
 from datetime import timedelta
 from typing import Any, Final
 from weakref import WeakKeyDictionary
@@ -52,6 +53,8 @@ class FaultCleanup:
     def pytest_runtest_teardown_around(self, item: pytest.Item) -> Generator[None, Any, None]:
         """Finish the faults that other finalizers have ended, and remember the test's clock advances."""
         yield
+        with suppress(Exception):  # a fault is left only after a failed teardown, whose error must be reported
+            undo.undo_all()
         wait_for_recovery()
         clock = sys.modules.get("blumfeld.testing.faults.clock")
         while clock and clock.advances_s:

@@ -227,3 +227,26 @@ def test_two_marks_with_one_port_name_kafka_cluster(tmp_path):
     assert f"Port {port} is in use by the cluster of another @pytest.mark.kafka" in output
     assert "with the kafka_cluster fixture" in output
     assert "3 passed" in output
+
+
+FAILED_TEARDOWN = """
+import pytest
+
+@pytest.fixture
+def broken(kafka):
+    yield
+    kafka.cluster.fault(delay=3600)
+    raise ValueError
+
+@pytest.mark.xfail(raises=ValueError)
+def test_first(broken):
+    pass
+
+def test_next(kafka):
+    assert kafka.cluster.faults() == []
+"""
+
+
+@pytest.mark.slow
+def test_the_fault_of_a_failed_teardown_ends_too(tmp_path):
+    assert "1 passed" in run(tmp_path, test_teardown=FAILED_TEARDOWN)
