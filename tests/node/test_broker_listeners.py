@@ -147,3 +147,13 @@ async def test_both_addresses_are_bound_before_the_broker_waits_for_the_controll
     monkeypatch.setattr(BrokerLifecycle, "caught_up", record_and_wait)
     async with started(port=port):
         assert bound == ["127.0.0.1", "::1"]
+
+
+@pytest.mark.parametrize("change", [connection_limit, connection_quota])
+async def test_a_dynamic_limit_still_applies_after_a_restart(change, tmp_path):
+    async with started(f"log.dirs={tmp_path}") as node:
+        with client_of(node, "127.0.0.1") as client:
+            await client.send(change(remove=False))
+    async with started(f"log.dirs={tmp_path}") as node:
+        assert node.broker.admission.has_ip_limits
+        assert not listens_on_ipv6(node)

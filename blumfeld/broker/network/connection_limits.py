@@ -73,8 +73,11 @@ class ConnectionLimits:
         self._max_total = config.int(_TOTAL)
         self._max_per_host = config.int(_PER_HOST)
         self._overrides = overrides
+        self._apply_overrides()
+
+    def _apply_overrides(self) -> None:
         self._max_by_host = {
-            address: limit for host, limit in overrides for address in self._addresses.get(host, {host})
+            address: limit for host, limit in self._overrides for address in self._addresses.get(host, {host})
         }
 
     def _configure_rates(self, config: Config) -> None:
@@ -111,7 +114,7 @@ class ConnectionLimits:
         """
         for host, _ in self._overrides:
             self._addresses[host] = await _addresses(host, config.origin(_OVERRIDES), network)
-        self.configure(config)
+        self._apply_overrides()  # `config` lacks the dynamic limits, which may already apply
 
     def admit(self, connection: Connection | TlsTransport, listener: str, host: str) -> str | None:
         """Admit a new connection if the connection limits allow it.
