@@ -35,9 +35,9 @@ from blumfeld.testing.simulation import simulated
 from tests.helpers.simulated_kafka import SimulatedKafka, simulated_kafka
 
 
-class Refund(BaseModel):
+class Refund(BaseModel, populate_by_name=True):
     order: str = "1"
-    event_id: UUID = Field(default_factory=uuid4, serialization_alias="eventId")
+    event_id: UUID = Field(default_factory=uuid4, alias="eventId")
 
 
 class Envelope(BaseModel):
@@ -74,6 +74,10 @@ class GiftByAlias(Gift, serialize_by_alias=True):
 
 class Choice(BaseModel):
     order: str = Field(validation_alias=AliasChoices("orderId", "order"))
+
+
+class Invoice(BaseModel):
+    order_id: str = Field(serialization_alias="orderId")
 
 
 class Tagged(BaseModel):
@@ -180,11 +184,17 @@ def test_a_near_miss_covers_the_key_and_the_headers(client, topic, notes):
     assert len(notes) == 1
 
 
-def test_a_predicate_does_not_see_a_distant_record_again(client, topic):
-    client.produce(topic, "[1]")
-    predicate = mock.Mock(return_value=True, spec=len)
-    client.assert_not_produced(topic, "[2]", key=predicate, timeout=0)
-    assert predicate.call_count == 1
+@pytest.mark.parametrize("is_nested", [False, True])
+@pytest.mark.parametrize(
+    ("unwanted", "answer", "is_noted"),
+    [("[2]", True, False), ("[1]", False, False), ("[ 1]", False, False), ("[ 1]", True, True)],
+)
+def test_a_near_miss_calls_no_predicate(client, topic, notes, unwanted, answer, is_noted, is_nested):
+    client.produce(topic, "[1]", key='{"id": 1}')
+    predicate = mock.Mock(return_value=answer, spec=len)
+    client.assert_not_produced(topic, unwanted, key={"id": predicate} if is_nested else predicate, timeout=0)
+    assert predicate.call_count == 1 + is_nested  # the check for a forgotten partial=True calls a nested one
+    assert len(notes) == is_noted
 
 
 @pytest.mark.parametrize(
@@ -266,6 +276,7 @@ def test_a_condition_that_has_been_false_gives_no_note(client, notes):
         ({"gifts": [Box(Gift(isGift=True))]}, "'isGift'"),
         (Login(token="hunter2"), "Login.token"),
         (Key(data=b"hunter2"), "Key.data"),
+        (Invoice(order_id="1"), "'orderId'"),
         (Gift(), None),
         (Gift.model_construct(is_gift="invalid"), None),
         (GiftByName(isGift=True), None),

@@ -53,9 +53,14 @@ class ModelField(NamedTuple):
         is_empty = isinstance(value, Collection) and len(value) == 0
         return not (is_literal or is_empty or isinstance(value, Enum | bool))
 
+    @property
+    def alias(self) -> Any:
+        """The alias that the model reads, or else the one that it declares for the readers of its output."""
+        return self.info.validation_alias or self.info.serialization_alias
+
     def is_read_from(self, key: str) -> bool:
-        """Return whether the model's class reads this field from a key."""
-        config, alias = self.model.model_config, self.info.validation_alias
+        """Return whether the model's readers take this field from a key."""
+        config, alias = self.model.model_config, self.alias
         if alias is None or config.get("validate_by_alias") is False:
             return key == self.name
         if key == self.name and (config.get("populate_by_name") or config.get("validate_by_name")):
@@ -63,7 +68,7 @@ class ModelField(NamedTuple):
         return any(getattr(choice, "path", [choice]) == [key] for choice in getattr(alias, "choices", [alias]))
 
     def is_lost_under(self, key: str) -> bool:
-        """Return whether the model's class would miss the value only because it is written under this key."""
+        """Return whether the model's readers would miss the value only because it is written under this key."""
         if self.is_read_from(key):
             return False
         value, info = vars(self.model)[self.name], self.info
@@ -91,7 +96,9 @@ def has_alias_or_secret(source: Any) -> bool:
     if isinstance(source, list | tuple):
         return any(map(has_alias_or_secret, source))
     if values.is_model(source):
-        has_alias = any(info.validation_alias for info in type(source).model_fields.values())
+        has_alias = any(
+            info.validation_alias or info.serialization_alias for info in type(source).model_fields.values()
+        )
         return has_alias or has_alias_or_secret(vars(source))
     fields = source if isinstance(source, Mapping) else values.dataclass_fields(source)
     return is_secret(source) if fields is None else any(map(has_alias_or_secret, fields.values()))
@@ -124,5 +131,5 @@ def losses(source: Any, data: Any, *, is_expected: bool = False, owner: ModelFie
     for key, value, field in children(source, data):
         is_relevant = field and (not is_expected or field.is_read_from(field.info.serialization_alias))
         if field and is_relevant and field.is_lost_under(key):
-            yield f"{key!r} for {field}, which the model reads only from the alias {field.info.validation_alias!r}"
+            yield f"{key!r} for {field} instead of its alias {field.alias!r}"
         yield from losses(value, data[key], is_expected=is_expected, owner=field or owner)

@@ -76,6 +76,7 @@ class Difference(NamedTuple):
     weight: int = 1
     is_absent: bool = False
     """Whether the reason is that the record lacks a field."""
+    is_from_predicate: bool = False
 
     @property
     def text(self) -> str:
@@ -237,7 +238,12 @@ def check(
     if is_match:
         return []
     is_absent = any(found and all(each.is_absent for each in found) for found in inner)
-    return [Difference(path, lambda: f"expected {pattern}, found {show(plain)}", is_absent=is_absent)]
+    is_predicate = not pattern.is_matcher
+
+    def reason() -> str:
+        return f"expected {pattern}, found {show(plain)}"
+
+    return [Difference(path, reason, is_absent=is_absent, is_from_predicate=is_predicate)]
 
 
 def _decide(answer: Callable[[bool], bool], inner: list[list[Difference]]) -> bool:

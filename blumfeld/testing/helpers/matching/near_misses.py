@@ -2,6 +2,8 @@
 
 These are the fields that pydantic has generated, the spelling of JSON text, and masked secrets. A record that matches
 only the relaxed pattern gives a note, never a verdict.
+
+A predicate may count or collect its arguments, so a relaxed pattern has none.
 """
 
 from __future__ import annotations
@@ -42,6 +44,8 @@ class Relaxation:
         source = pattern.source if isinstance(pattern, Check) else models.without_root(source)
         if models.is_secret(source):
             return self._with_revealed(pattern, source)
+        if isinstance(pattern, Check) and not pattern.is_matcher and pattern.source is not None:
+            return ANYTHING
         if isinstance(pattern, ModelDumps):
             return OneOf([self.relax(option, pattern.model) for option in pattern.options])
         if isinstance(pattern, Check) and pattern.parts and pattern.operator != "not":

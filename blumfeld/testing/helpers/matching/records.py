@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial as bind
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
@@ -72,6 +72,8 @@ class Matcher:
         self.format_record = RecordFormatter(serde)
         parts = [self._value, self._key, *(part for _, part in self._headers)]
         self.has_user_code = any(is_user_code(each) for part in parts for each in walk(part.pattern))
+        self._rejected: set[tuple[int, int]] = set()
+        """The partition and offset of each record that a predicate has ruled out."""
 
     def __str__(self) -> str:
         parts = [part for part in (self._value, self._key) if part.pattern is not ANYTHING]
@@ -101,6 +103,9 @@ class Matcher:
             if self._value.is_predicate and not self._value.decodes and isinstance(error, TypeError | AttributeError):
                 error.add_note("a predicate receives plain JSON as bytes and a tombstone as None, unless decode=True")
             raise
+        if self.has_user_code and any(each.is_from_predicate for each in found):
+            with suppress(AttributeError):  # a subclass's `consume` can return other objects
+                self._rejected.add((record.partition, record.offset))
         return found
 
     def misfit(self, topic: str, records: Sequence[Consumed]) -> str:
@@ -136,22 +141,16 @@ class Matcher:
     def near_miss(self, records: Sequence[Consumed]) -> str:
         """Describe the first record that matches the relaxed patterns, or return an empty string."""
         relaxation = Relaxation()
-        relaxed = self._with_parts(lambda part: part.relaxed(relaxation))
-        # A predicate may count or collect its arguments, so it sees a record again only if all else matches.
-        candidate = relaxed._with_parts(lambda part: _Part(part.name, ...) if callable(part._expected) else part)
+        relaxed = copy.copy(self)
+        relaxed._value, relaxed._key = self._value.relaxed(relaxation), self._key.relaxed(relaxation)
+        relaxed._headers = [(names, part.relaxed(relaxation)) for names, part in self._headers]
         for record in records if relaxation.changes else ():
-            with suppress(Exception):  # a predicate need not handle the records that were ruled out
-                if not (candidate.differences(record) or relaxed.differences(record)):
+            with suppress(Exception):  # a matcher need not handle the records that were ruled out
+                if (record.partition, record.offset) not in self._rejected and not relaxed.differences(record):
                     place = f"{record.partition}:{record.offset}"
                     shown = place if relaxation.has_secret else self.format_record(record)
                     return f"a record differs from the unwanted one only in {relaxation.describe()}: record {shown}"
         return ""
-
-    def _with_parts(self, convert: Callable[[_Part], _Part]) -> Matcher:
-        other = copy.copy(self)
-        other._value, other._key = convert(self._value), convert(self._key)
-        other._headers = [(names, convert(part)) for names, part in self._headers]
-        return other
 
     def losses(self, records: Sequence[Consumed]) -> str:
         """Describe the first matching record that lacks a model's aliases or secrets, or return an empty string."""
@@ -352,10 +351,12 @@ class _Part:
 
     def relaxed(self, relaxation: Relaxation) -> _Part:
         """Return this part with a relaxed pattern."""
-        changes_before, part = relaxation.changes, copy.copy(self)
+        part = copy.copy(self)
         part.pattern = relaxation.relax(self.pattern)
-        if relaxation.changes == changes_before:
+        if part.pattern is self.pattern:
             return self
+        if part.pattern is ANYTHING:
+            return _Part(self.name, ...)
         part._adapted = {}
         if isinstance(self.pattern, str | bytes):  # JSON text, whose relaxed pattern takes the unparsed data
             part.is_predicate, part.decodes = True, False
