@@ -99,7 +99,7 @@ class Clients:
         if key is None:
             raise RuntimeError('this cluster does not accept tokens: start it with sasl="OAUTHBEARER"')
         lifetime_s = arguments.seconds("expires", expires)
-        return sign(key, name, lifetime_s=lifetime_s, scopes=arguments.names(scopes), now_s=self._kit_time_s())
+        return sign(key, name, lifetime_s=lifetime_s, scopes=arguments.names(scopes or ()), now_s=self._kit_time_s())
 
     @property
     def security(self) -> Mapping[str, str] | None:

@@ -5,6 +5,7 @@ Invariant: nothing is removed or released before the test has been judged.
 
 from __future__ import annotations
 
+import inspect
 import sys
 from collections.abc import Callable, Generator
 from contextlib import suppress
@@ -75,10 +76,11 @@ class FaultCleanup:
             return
         fixtures = getattr(item, "funcargs", None) or {}
         used = [*self._shared_clusters(item), *fixtures.values()]
+        states = [inspect.getattr_static(each, "_kit_state", None) for each in used]  # a fixture can be any object
         lines = [
             f"{test} advanced the brokers' clock by {timedelta(seconds=seconds)}"
             for cluster, advances in self._advances.items()
-            if any(cluster is each for each in used)
+            if any(cluster is each for each in states)
             for seconds, test in advances
         ]
         if lines:

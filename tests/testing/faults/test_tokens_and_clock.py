@@ -88,3 +88,22 @@ def test_the_superuser_of_a_seed_with_acls_does_not_expire(tmp_path):
         cluster.kafka.produce("orders", "tea")
         cluster.clock.advance(days=2)
         cluster.kafka.produce("orders", "tea")
+
+
+@pytest.mark.slow
+def test_a_token_without_scopes_has_no_such_claim():
+    with Cluster(sasl="OAUTHBEARER") as cluster:
+        for scopes in (None, "", []):
+            token = cluster.clients.token("bob", scopes=scopes)
+            assert "scope" not in jwt.decode(token, options={"verify_signature": False})
+
+
+@pytest.mark.slow
+def test_an_unhashable_subclass_of_cluster_can_change_its_clock():
+    class Unhashable(Cluster):
+        __hash__ = None  # as in a dataclass
+
+    with Unhashable() as cluster, cluster.clock.freeze():
+        before = cluster.clock.now
+        cluster.clock.advance(5)
+        assert (cluster.clock.now - before).total_seconds() == 5
