@@ -10,7 +10,7 @@ afterwards. `release_held` ends such waits once the test has been judged.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from contextlib import ExitStack
 from typing import Any, Self
 
@@ -68,9 +68,9 @@ def pending_of_shared_fixtures() -> list[UndoHandle]:
     return [handle for handle in _pending if handle._is_shared]
 
 
-def release_held() -> None:
-    """Release the requests and connections that removed faults still delay or throttle."""
-    while releases:
+def release_held(earlier: Container[object] = ()) -> None:
+    """Release what removed faults still delay or throttle. `earlier` has the older `releases` to keep."""
+    while releases and releases[-1] not in earlier:
         release = releases.pop()
         if release():
             owners.is_recovering = True

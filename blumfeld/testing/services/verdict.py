@@ -5,13 +5,13 @@ The wait is a fixed time, because neither a program's CPU use nor its client sho
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from blumfeld.env.unpatched import sleep
-from blumfeld.testing.faults.undo import release_held
+from blumfeld.testing.faults.undo import release_held, releases
 from blumfeld.testing.helpers.notices import note
 from blumfeld.testing.helpers.owners import Kind, Owner, now_ms, owners
 from blumfeld.testing.services import sharing
@@ -42,12 +42,12 @@ def _wait(test: Owner, programs: Sequence[Program], error: BaseException | None)
             program.end_if_not_reading()
 
 
-def wait_for_recovery() -> None:
+def wait_for_recovery(earlier_releases: Container[object] = ()) -> None:
     """Release what removed faults still hold. If a fault has ended since the last wait, wait `kafka_quiet` again.
 
     Otherwise a write that a program retries would arrive during the next test. Nothing is judged after this wait.
     """
-    release_held()
+    release_held(earlier_releases)
     is_recovering, owners.is_recovering = owners.is_recovering, False
     quiet_s = owners.current.settings.quiet_s
     if is_recovering and quiet_s and any(program.state in ALIVE for program in sharing.programs):
@@ -125,8 +125,8 @@ def isolated_block(
     with isolate(), ExitStack() as stack:
         stack.callback(sharing.end_owner, test)
         stack.enter_context(owners.running(test))
-        if outer.kind is Kind.RUN:  # otherwise the block is only a part of a test
-            stack.callback(wait_for_recovery)
+        # A released write must precede the cleanup. An enclosing test may still measure its own delays.
+        stack.callback(wait_for_recovery, () if outer.kind is Kind.RUN else set(releases))
         sharing.begin_test(get_servers())
         try:
             yield

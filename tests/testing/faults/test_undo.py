@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from contextlib import nullcontext
+from contextlib import ExitStack, nullcontext
 
 import pytest
 
@@ -35,11 +35,14 @@ def test_failing_undo_does_not_prevent_the_others() -> None:
     undo_all()
 
 
-def test_only_an_isolated_block_that_is_a_whole_test_releases_delays() -> None:
+def test_an_isolated_block_releases_its_own_delays_before_its_cleanup() -> None:
+    done: list[str] = []
+    cleanup = ExitStack()
+    cleanup.callback(done.append, "cleanup")
     with pytest.MonkeyPatch.context() as patch:
         use_fresh_owners(patch, time.time)
         with isolated_block(str, nullcontext, None):
-            with isolated_block(str, nullcontext, None):
-                releases.append(lambda: True)
-            assert releases
-        assert not releases
+            releases.append(lambda: done.append("outer"))
+            with isolated_block(str, lambda: cleanup, None):
+                releases.append(lambda: done.append("inner"))
+    assert done == ["inner", "cleanup", "outer"]
