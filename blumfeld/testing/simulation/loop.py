@@ -249,7 +249,11 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
     def _record_dead_task(self, task: object, error: BaseException | None) -> None:
         if self.host._dead_tasks is not None and isinstance(task, asyncio.Task) and error is not None:
             name = getattr(task.get_coro(), "__qualname__", task.get_name())
-            self.host._dead_tasks.append(f"{name}() raised {error!r:.300}")
+            try:
+                shown = repr(error)
+            except Exception:  # noqa: BLE001  a note must not fail the test
+                shown = type(error).__name__
+            self.host._dead_tasks.append(f"{name}() raised {shown:.300}")
 
     def set_task_factory(self, factory: Callable[..., asyncio.Future[Any]] | None) -> None:
         self._task_factory = factory

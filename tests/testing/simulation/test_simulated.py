@@ -207,3 +207,28 @@ def test_a_dead_task_of_a_service_is_noted(monkeypatch: pytest.MonkeyPatch, fate
     test()
     assert len(notes) == (0 if fate in ("retrieved", "cancelled") else 1)
     assert all("kitchen" in note and "handle() raised KeyError('price')" in note for note in notes)
+
+
+def test_an_unprintable_exception_of_a_dead_task_fails_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    notes: list[str] = []
+    monkeypatch.setattr(notices, "test_note_takers", [notes.append])
+
+    class DetachedRow:
+        def __repr__(self) -> str:
+            raise RuntimeError("the session is closed")
+
+    async def handle() -> None:
+        raise KeyError(DetachedRow())
+
+    async def kitchen() -> None:
+        task = asyncio.create_task(handle())
+        await asyncio.sleep(100)
+        await task
+
+    @simulated(brokers=1)
+    async def test(world: World) -> None:
+        world.start("kitchen", kitchen)
+        await asyncio.sleep(1)
+
+    test()
+    assert "handle() raised KeyError" in notes[0]
