@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import sys
 
+from blumfeld.cli.common.exits import ending_process
 from blumfeld.env.printable import escape_terminal_output
 
 
@@ -17,7 +18,8 @@ def main() -> None:
         from blumfeld.launch.healthcheck import health
 
         escape_terminal_output()
-        code = health()
+        with ending_process():
+            code = health()
         if code is not None:
             sys.exit(code)
     if sys.argv[1:2] == ["up"]:

@@ -13,6 +13,7 @@ from collections.abc import Mapping, MutableMapping, Sequence
 from contextlib import ExitStack
 
 from blumfeld.cli.common.closed_pipes import ignoring_closed_pipe
+from blumfeld.cli.common.exits import ending_process
 from blumfeld.config.variables import READY_MESSAGE
 from blumfeld.env.printable import escape_terminal_output
 from blumfeld.launch.healthcheck import READY_FILE, REGISTRY_SUFFIX
@@ -144,13 +145,16 @@ def run(tool: str) -> None:
     """Run the emulated Kafka tool named `tool` and exit with its exit code."""
     from blumfeld.cli.kafka_tools import run_tool
 
+    finishes_its_work = tool not in ("kafka-console-consumer", "kafka-server-start")
+    if finishes_its_work and isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(encoding="utf-8", errors="replace", line_buffering=True)
+    escape_terminal_output()
     with ExitStack() as streams:
-        if tool not in ("kafka-console-consumer", "kafka-server-start"):
-            if isinstance(sys.stdout, io.TextIOWrapper):
-                sys.stdout.reconfigure(encoding="utf-8", errors="replace", line_buffering=True)
+        if tool != "kafka-server-start":  # `blumfeld up` sets up its own streams
+            streams.enter_context(ending_process())
+        if finishes_its_work:
             streams.enter_context(ignoring_closed_pipe("stdout"))
             streams.enter_context(ignoring_closed_pipe("stderr"))
-        escape_terminal_output()
         sys.exit(run_tool(tool, sys.argv[1:]))
 
 

@@ -16,6 +16,7 @@ import click
 
 import blumfeld
 from blumfeld.cli.common.closed_pipes import ignoring_closed_pipe
+from blumfeld.cli.common.exits import ending_process
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
 from blumfeld.env.printable import escape_terminal_output
 from blumfeld.kernel import FORM, REQUEST_PATH_FORM
@@ -189,5 +190,6 @@ def main(arguments: Sequence[str] | None = None) -> None:
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")  # escape characters that the terminal cannot encode
     escape_terminal_output()
-    # Without `color`, click would remove the escape sequences from users' text in a pipe.
-    cli.main(args=None if arguments is None else list(arguments), prog_name="blumfeld", color=True)
+    with ending_process():
+        # Without `color`, click would remove the escape sequences from users' text in a pipe.
+        cli.main(args=None if arguments is None else list(arguments), prog_name="blumfeld", color=True)

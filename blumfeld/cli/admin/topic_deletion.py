@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 import click
 
+from blumfeld.cli.common.exits import interruptible
 from blumfeld.client.admin.essential_topics import deletion_warning
 
 
@@ -20,15 +21,10 @@ def confirm_deletion(topics: Iterable[str], *, may_ask: bool = True, verb: str =
         click.echo(f"Warning: {text}", err=True)
     if not (warnings and may_ask and sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty()):
         return True
-    import signal
-
-    # asyncio's handler would only cancel the command's task, which cannot happen while the prompt blocks.
-    handler = signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
-        click.echo(f"{verb} {', '.join(warnings)}? [y/N]: ", nl=False, err=True)
-        return sys.stdin.readline().strip().lower() in ("y", "yes")
+        with interruptible():
+            click.echo(f"{verb} {', '.join(warnings)}? [y/N]: ", nl=False, err=True)
+            return sys.stdin.readline().strip().lower() in ("y", "yes")
     except KeyboardInterrupt:
         click.echo(err=True)
         return False
-    finally:
-        signal.signal(signal.SIGINT, handler)

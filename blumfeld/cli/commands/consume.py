@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import signal
 from functools import partial
 from typing import Any
 
@@ -12,8 +11,7 @@ import click
 from blumfeld.cli.commands.completion import complete_groups, complete_topics
 from blumfeld.cli.common.option_values import parse_escapes, parse_timestamp
 from blumfeld.cli.common.output import warn
-from blumfeld.cli.common.repeated_signals import ignoring_repeats
-from blumfeld.cli.common.session import client_command
+from blumfeld.cli.common.session import client_command, expect_signal
 from blumfeld.cli.records.consume_options import ConsumeOptions
 from blumfeld.cli.records.record_output import FIELDS, RecordPrinter, parse_template
 from blumfeld.cli.records.record_reading import explain_corruption, print_from_positions, print_in_group, print_ranges
@@ -181,14 +179,15 @@ async def command(cluster: ClusterClient, topic: tuple[str, ...], **given: Any) 
     aborted records, which `produce` would send as ordinary ones. `blumfeld produce --help` shows a replay.
     """
     options = ConsumeOptions(tuple(dict.fromkeys(topic)), **given)
+    if options.is_ended_by_signal:
+        expect_signal()
     if options.where and (hint := metadata_hint(options.where)):
         click.echo(hint, err=True)
     writer = RecordWriter()
     # This runs after the event loop has ended, because a second Ctrl-C discards the result of the command's task.
     click.get_current_context().call_on_close(partial(_check_last_record, writer))
     printer = RecordPrinter(options, RecordSelector(cluster, options), writer)
-    with ignoring_repeats(signal.SIGINT):
-        await _print_records(cluster, options, printer)
+    await _print_records(cluster, options, printer)
 
 
 async def _print_records(cluster: ClusterClient, options: ConsumeOptions, printer: RecordPrinter) -> None:

@@ -11,6 +11,7 @@ from typing import Any
 
 import click
 
+from blumfeld.cli.common.exits import OutputFailed
 from blumfeld.cli.common.progress import BYTES, ProgressBar
 from blumfeld.env import paths
 from blumfeld.env.disk import RealDisk
@@ -58,7 +59,7 @@ def command(files: tuple[str, ...], records: bool, values: str, verifying: bool,
                 _dump_directory(path, records, values, as_json)
             else:
                 _dump(path, records, values, as_json)
-    except UnreadableFileError as error:
+    except (UnreadableFileError, OutputFailed) as error:
         raise click.ClickException(str(error)) from error
     except BrokenPipeError:
         sys.stderr.close()

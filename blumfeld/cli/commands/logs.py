@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import signal
 import sys
 import time
@@ -10,6 +9,7 @@ from collections.abc import Sequence
 
 import click
 
+from blumfeld.cli.common.exits import Interrupted, discard_output
 from blumfeld.cli.common.repeated_signals import REPEAT_WITHIN_S, ignoring_repeats
 from blumfeld.cli.common.session import bootstrap_option, command_config_option
 from blumfeld.cli.servers.local_clusters import data_option, describe_missing, list_clusters, select_cluster
@@ -55,8 +55,10 @@ def command(data: str | None, follow: bool, tail: int | None, bootstrap: str, co
         raise click.ClickException(f"No log was found: {error}") from error
     except KeyboardInterrupt:
         time.sleep(REPEAT_WITHIN_S)  # a repeat of the signal, as from `uv run`, would abort the exit
+        if not follow:
+            raise Interrupted(signal.SIGINT) from None
     except BrokenPipeError:
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # otherwise the flush at exit fails too
+        discard_output(sys.stdout)
     except (ValueError, OSError) as error:
         raise click.ClickException(str(error)) from error
 

@@ -15,13 +15,13 @@ from click.core import ParameterSource
 
 from blumfeld.cli.commands.completion import complete_topics
 from blumfeld.cli.common.option_values import parse_escapes, parse_pair
-from blumfeld.cli.common.session import client_command
+from blumfeld.cli.common.session import client_command, expect_signal
 from blumfeld.cli.records.input_lines import BYTES as AS_BYTES
 from blumfeld.cli.records.input_lines import InputLines
 from blumfeld.cli.records.line_sender import LineSender, Stopped, send_all
 from blumfeld.cli.records.produce_options import SOURCE, ProduceOptions
 from blumfeld.cli.records.record_conversion import create_converter
-from blumfeld.cli.records.record_input import read_input
+from blumfeld.cli.records.record_input import read_input, reads_stream
 from blumfeld.cli.records.schema_hint import SchemaHint
 from blumfeld.cli.records.tombstone_check import TombstoneCheck
 from blumfeld.cli.registry.registry_discovery import find_registry
@@ -211,6 +211,8 @@ async def command(cluster: ClusterClient, **given: Any) -> None:
     """
     options = ProduceOptions(**given)
     options.check()
+    if reads_stream(options):
+        expect_signal()
     encoder = await _create_encoder(cluster, options)
     is_new_topic = sys.stderr.isatty() and not options.quiet and await _check_missing(cluster, options.topic)
     to_message = await create_converter(cluster, options, encoder)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, TextIO
+
+from blumfeld.cli.common.exits import OutputFailed, discard_output
 
 
 class _DiscardingStream:
@@ -19,18 +20,14 @@ class _DiscardingStream:
         try:
             return self._stream.write(text)
         except BrokenPipeError:
-            self._discard()
+            discard_output(self._stream)
             return len(text)
 
     def flush(self) -> None:
         try:
             self._stream.flush()
         except BrokenPipeError:
-            self._discard()
-
-    def _discard(self) -> None:
-        with open(os.devnull, "wb") as null:  # the flush at exit must not fail either
-            os.dup2(null.fileno(), self._stream.fileno())
+            discard_output(self._stream)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._stream, name)
@@ -50,4 +47,5 @@ def ignoring_closed_pipe(name: str) -> Iterator[None]:
     finally:
         setattr(sys, name, stream)
         if not stream.closed:
-            discarding.flush()  # the flush at exit would fail on a closed pipe
+            with suppress(OutputFailed):  # the last flush of `ending_process` reports it
+                discarding.flush()  # the flush at exit would fail on a closed pipe

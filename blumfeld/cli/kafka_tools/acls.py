@@ -7,6 +7,7 @@ from argparse import ArgumentTypeError, Namespace
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
+from blumfeld.cli.common.exits import interruptible
 from blumfeld.cli.kafka_tools.common import ToolParser, run_with_client, warn
 from blumfeld.client.admin.acl_selection import ROLES
 from blumfeld.client.admin.acls import (
@@ -172,8 +173,9 @@ async def _remove(
 
 
 def _confirm(prompt: str) -> bool:
-    print(prompt, flush=True)
-    reply = sys.stdin.readline()
+    with interruptible():
+        print(prompt, flush=True)
+        reply = sys.stdin.readline()
     if not reply:
         raise ValueError(
             "these ACLs were not removed, because standard input ended before the confirmation. Use --force in scripts."

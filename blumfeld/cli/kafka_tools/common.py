@@ -193,13 +193,17 @@ def run_with_client(
     work: Callable[[ClusterClient], Awaitable[int | None]],
     timeout_s: float = TIMEOUT_S,
     errors: TextIO | None = None,
+    *,
+    expects_signal: bool = False,
 ) -> int:
     """Run `work` with a client for the cluster that the options name, and return the exit code.
 
-    An error is printed to `errors`, or to standard output as Kafka's admin tools do.
+    An error is printed to `errors`, or to standard output as Kafka's admin tools do. Ctrl-C causes a warning, unless
+    `expects_signal` is set.
     """
     import asyncio
 
+    from blumfeld.cli.common.exits import warn_of_interruption
     from blumfeld.client.errors import ClientError, NodeConnectionError
     from blumfeld.protocol.errors import ProtocolError
 
@@ -216,6 +220,8 @@ def run_with_client(
         print(f"Error while executing the command: {error}", file=errors)
         return 1
     except KeyboardInterrupt:
+        if not expects_signal:
+            warn_of_interruption()
         return 130
 
 

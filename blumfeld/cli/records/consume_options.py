@@ -56,6 +56,11 @@ class ConsumeOptions:
         follows = not self.reads_existing if self.follow is None else self.follow
         return not follows and self.group is None
 
+    @property
+    def is_ended_by_signal(self) -> bool:
+        """Whether a signal is a usual way to end the command: it is a group member, or it follows without an end."""
+        return self.group is not None or bool(self.follow) or not (self.stops_at_end or self.count)
+
     def _check_output(self) -> None:
         if self.raw and (self.as_json or self.template is not None or self.with_headers):
             raise click.UsageError(

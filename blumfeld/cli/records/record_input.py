@@ -22,6 +22,17 @@ Together with `RECORDS_PER_BATCH`, this size keeps batches well below a broker's
 """
 
 
+def reads_stream(options: ProduceOptions) -> bool:
+    """Return whether the input is a terminal, a pipe or a socket, which may never end."""
+    if options.arguments:
+        return False
+    try:
+        mode = os.fstat(sys.stdin.fileno()).st_mode
+    except (AttributeError, OSError):  # standard input is closed, or has no descriptor
+        return False
+    return sys.stdin.isatty() or stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)
+
+
 async def read_input(options: ProduceOptions, lines: InputLines) -> AsyncIterator[Sequence[Line]]:
     """Yield the arguments, or else lines of standard input as soon as they are complete."""
     if options.arguments:

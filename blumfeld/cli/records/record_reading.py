@@ -71,8 +71,9 @@ async def print_from_positions(cluster: ClusterClient, options: ConsumeOptions, 
             hint = "Waiting for new records. Use --from-start to print existing records. Press Ctrl-C to stop."
             click.echo(hint, err=True)
     shows_progress = options.stops_at_end and options.tail is None and not sys.stdout.isatty()
+    batches = reader.batches() if options.stops_at_end else printer.writer.while_open(reader.batches())
     with ProgressBar("consuming", total, "records", enabled=shows_progress) as bar:
-        async for records in reader.batches():
+        async for records in batches:
             bar.advance(len(records))
             await printer.show_all(records if options.until is None else _before(options.until, records, ends))
             if printer.printed == options.count:

@@ -14,10 +14,10 @@ import codecs
 import errno
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 from functools import cached_property
-from typing import Final, TextIO
+from typing import Final, TextIO, TypeVar
 
 from blumfeld.cli.records.output_sinks import Progress, Sink, sink_for
 from blumfeld.client.errors import ClientError
@@ -26,6 +26,8 @@ from blumfeld.env.printable import EscapingStream, unescaped
 FINISH_RECORD_S: Final = 3
 """The time that the reader gets, at a stop, to take the rest of a record."""
 _POLL_INTERVAL_S: Final = 0.01
+_CLOSED_CHECK_INTERVAL_S: Final = 0.5
+_Batch = TypeVar("_Batch")
 CUT_RECORD: Final = (
     "The output may end inside a record, because its reader did not take the rest before the command stopped. Discard "
     "the incomplete record. Its offset is not committed."
@@ -154,6 +156,39 @@ class RecordWriter:
             raise WriteFailed(f"Cannot write the output: {error.strerror}.{cut} {fix}, and try again.") from error
         finally:
             self.written += progress.whole_records
+
+    async def while_open(self, batches: AsyncIterator[_Batch]) -> AsyncIterator[_Batch]:
+        """Yield `batches`, and raise BrokenPipeError once the reader has closed the pipe.
+
+        A command that follows a quiet topic may never make the write that would show this.
+        """
+        loop = asyncio.get_running_loop()
+
+        def check(waiting: asyncio.Timeout) -> None:
+            nonlocal timer
+            if self.is_closed:
+                waiting.reschedule(0)
+            else:
+                timer = loop.call_later(_CLOSED_CHECK_INTERVAL_S, check, waiting)
+
+        while True:
+            waiting = asyncio.timeout(None)
+            timer = loop.call_later(_CLOSED_CHECK_INTERVAL_S, check, waiting)
+            try:
+                async with waiting:
+                    batch = await anext(batches)
+            except StopAsyncIteration:
+                return
+            except TimeoutError:
+                if not waiting.expired():
+                    raise
+                break
+            finally:
+                timer.cancel()
+            yield batch
+            if self.is_closed:  # a filter may drop every record of a busy topic
+                break
+        raise BrokenPipeError(errno.EPIPE, os.strerror(errno.EPIPE))
 
     async def wait_for_reader(self, deadline: float) -> None:
         """Wait until the reader has taken all records or closed the pipe, or until the event loop's time `deadline`."""

@@ -10,6 +10,7 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
+from blumfeld.cli.common.exits import Interrupted
 from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option
 from blumfeld.cli.registry.registry_discovery import find_registry
 from blumfeld.cli.registry.registry_options import RegistryOptions
@@ -107,7 +108,7 @@ def _registry_of_cluster(bootstrap: str, command_config: str | None) -> Registry
 
     try:
         find(bootstrap=bootstrap, command_config=command_config)
-    except SystemExit:  # `client_command` treats Ctrl-C as success
+    except Interrupted:  # exit with 1, as after Ctrl-C during a request to the registry
         raise click.Abort from None
     except click.ClickException as error:
         if "--registry" in error.message:

@@ -1,0 +1,149 @@
+"""End the process of a command that a signal has interrupted, or whose output cannot be written.
+
+A shell stops its script after Ctrl-C only if the signal itself has ended the command. After any exit code, even 130, a
+loop goes on.
+"""
+
+from __future__ import annotations
+
+import errno
+import io
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any, Final, NoReturn, TextIO
+
+SIGNALLED: Final = 128
+"""A shell reports a command that a signal has ended as this code plus the signal's number."""
+
+
+class Interrupted(SystemExit):
+    """A signal has stopped a command before it had done its work."""
+
+    def __init__(self, signal_number: int) -> None:
+        super().__init__(SIGNALLED + signal_number)
+        self.signal_number = signal_number
+
+
+class OutputFailed(OSError):
+    """Standard output cannot be written, for another reason than a closed pipe."""
+
+    def __str__(self) -> str:
+        fix = "Free some space" if self.errno in (errno.ENOSPC, errno.EDQUOT) else "Choose another destination"
+        return f"Cannot write the output: {self.strerror}. {fix}, and check what the command has already changed."
+
+
+@contextmanager
+def ending_process() -> Iterator[None]:
+    """Run a whole command. End the process by the signal that interrupts it, or with code 1 if its output fails."""
+    try:
+        with _checking_output():
+            yield
+    except Interrupted as interrupted:
+        _end_by_signal(interrupted.signal_number)
+    except KeyboardInterrupt:
+        from signal import SIGINT
+
+        _end_by_signal(SIGINT)
+    except OutputFailed as error:
+        _print_error(f"Error: {error}")
+        sys.exit(1)
+
+
+@contextmanager
+def interruptible() -> Iterator[None]:
+    """Let Ctrl-C raise KeyboardInterrupt in a prompt. asyncio's handler cannot cancel a task that blocks."""
+    import signal
+    from threading import current_thread, main_thread
+
+    if current_thread() is not main_thread() or not callable(signal.getsignal(signal.SIGINT)):
+        yield
+        return
+    handler = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, handler)
+
+
+def warn_of_interruption() -> None:
+    _print_error("Warning: the command was interrupted, and may have done only part of its work.")
+
+
+def discard_output(stream: TextIO) -> None:
+    """Send all further output of a failed stream to the null device, so that the flush at exit does not fail."""
+    with open(os.devnull, "wb") as null:
+        os.dup2(null.fileno(), stream.fileno())
+
+
+def _print_error(line: str) -> None:
+    if sys.stderr is not None:
+        try:
+            sys.stderr.write(f"{line}\n")
+            sys.stderr.flush()
+        except OSError:
+            discard_output(sys.stderr)
+
+
+def _end_by_signal(number: int) -> NoReturn:
+    import signal
+
+    signal.signal(number, signal.SIG_DFL)  # first, because the warning can block
+    warn_of_interruption()
+    if sys.platform != "win32":  # there, the exit code would be 3
+        signal.raise_signal(number)
+    sys.exit(SIGNALLED + number)  # process 1 is immune to signals without a handler
+
+
+class _CheckedStream:
+    """A text stream that raises OutputFailed, so that its errors differ from those of other files."""
+
+    def __init__(self, stream: TextIO) -> None:
+        self._stream = stream
+
+    def write(self, text: str) -> int:
+        try:
+            return self._stream.write(text)
+        except BrokenPipeError:
+            raise
+        except OSError as error:
+            raise OutputFailed(*error.args) from error
+
+    def flush(self) -> None:
+        try:
+            self._stream.flush()
+        except BrokenPipeError:
+            raise
+        except OSError as error:
+            raise OutputFailed(*error.args) from error
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._stream, name)
+
+
+@contextmanager
+def _checking_output() -> Iterator[None]:
+    """Raise OutputFailed if standard output fails, up to its last flush, unless the command has failed anyway."""
+    stream, has_failed = sys.stdout, False
+    if stream is not None and not stream.isatty():
+        sys.stdout = _CheckedStream(stream)
+    try:
+        yield
+    except SystemExit as end:
+        has_failed = bool(end.code)
+        raise
+    except AttributeError as error:
+        # After `>&-`, the stream is None. A substitute that fails would also fail the commands that need no output.
+        if stream is None and error.obj is None and hasattr(io.TextIOWrapper, error.name or ""):
+            raise OutputFailed(errno.EBADF, "standard output is closed") from error
+        raise
+    finally:
+        sys.stdout = stream
+        try:
+            if stream is not None:
+                stream.flush()
+        except OSError as error:
+            discard_output(stream)
+            if not (has_failed or isinstance(error, BrokenPipeError)):
+                raise OutputFailed(*error.args) from error
