@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Protocol, cast
 from weakref import WeakSet
 
 from blumfeld.broker.api.fetch import FetchOperation
@@ -28,10 +28,21 @@ from blumfeld.protocol.keys import ApiKey
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
     from blumfeld.broker.dispatch import AnyResponse, Handler
-    from blumfeld.control.evidence.chaos import Chaos
     from blumfeld.control.injection.fault import Fault
     from blumfeld.control.injection.request_log import RequestLog
     from blumfeld.control.node import Node
+
+
+class ChaosMode(Protocol):
+    """The interface of chaos mode, which `evidence/chaos.py` implements."""
+
+    test: str | None
+
+    def affects(self, key: ApiKey) -> bool: ...
+
+    def handle(self, handler: Handler, broker: Broker, context: Context, request: Any) -> Any: ...
+
+    def to_json(self) -> dict[str, Any]: ...
 
 
 class FaultInjector(Middleware):
@@ -47,7 +58,7 @@ class FaultInjector(Middleware):
         """The removed faults to which a request in progress or a throttled connection still refers."""
         self._log: RequestLog | None = None
         self._is_only_tracking = False
-        self.chaos: Chaos | None = None
+        self.chaos: ChaosMode | None = None
         node.on_stop.append(self.clear)
 
     @property
@@ -96,7 +107,7 @@ class FaultInjector(Middleware):
         for fault in self.faults:
             self.remove(fault.id)
 
-    def set_chaos(self, chaos: Chaos | None) -> None:
+    def set_chaos(self, chaos: ChaosMode | None) -> None:
         """Start or replace chaos mode, or stop it if `chaos` is None.
 
         Chaos mode affects a request only if no other fault fires for it.
