@@ -1,5 +1,6 @@
 """The formats that give a note, the pattern of `errors` that makes each fail, and the fast filters."""
 
+import ast
 import json
 import random
 import re
@@ -12,6 +13,7 @@ from blumfeld.testing.services.error_log import ErrorScanner
 from tests.testing.services.fakes import fake_world, outcome
 from tests.testing.services.log_samples import CAPTURES, HEADERS, TIME, entries_of, kind_of
 
+REFERENCE = Path(__file__).parents[3] / "docs/reference/services.md"
 JSON_LEVEL = r'"level": ?"(error|fatal)"'
 DOUBTFUL = [  # an entry, the level in it, a harmless replacement of that level, and the pattern
     ('billing: {"level":"error","msg":"no cents"}', "error", "info", JSON_LEVEL),
@@ -89,12 +91,29 @@ def test_an_indented_object_is_no_detail_of_the_line_before_it():
 
 
 def test_the_examples_of_the_reference():
-    page = (Path(__file__).parents[3] / "docs/reference/services.md").read_text(encoding="utf-8")
+    page = REFERENCE.read_text(encoding="utf-8")
     rows = re.findall(r"(?m)^\| (\*\*The test fails\*\*|\*\*A note\*\*|Nothing) \|.*\| (`.*) \|$", page)
     assert len(rows) >= 3
     for (result, examples), example in [(row, each) for row in rows for each in re.findall("`(.*?)`", row[1])]:
         certainty = [entry.is_certain for entry in entries_of(example)]
         assert certainty == {"**The test fails**": [True], "**A note**": [False], "Nothing": []}[result], examples
+
+
+def test_the_patterns_of_the_reference_work_as_the_file_spells_them():
+    section = REFERENCE.read_text(encoding="utf-8").split("### Patterns for other log formats")[1]
+    block = section.split("```")[1]
+    tested_patterns = {FRAME_ARRAYS, *(pattern for *_, pattern in DOUBTFUL)}
+    for paragraph in block.split("\n\n"):
+        comments, literal = paragraph.split("\nerrors = ")
+        pattern = ast.literal_eval(literal)
+        assert pattern in tested_patterns
+        examples = re.findall(r"(?m)^#   (.*)", comments)
+        assert examples, paragraph
+        for example in examples:
+            assert [entry.is_certain for entry in entries_of(example)] == [False], example
+            with fake_world() as world:
+                world.run("orders", strict=True, errors=pattern)
+                assert outcome(world, example), example
 
 
 def generated_entries():
