@@ -21,7 +21,10 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
+
+if TYPE_CHECKING:
+    from blumfeld.protocol.messages.coordinator_log import RecordTypes
 
 
 class Ticket:
@@ -54,6 +57,15 @@ class LogRecord:
         """The decoded value, or None for a tombstone."""
         self.key_bytes = key_bytes
         self.value_bytes = value_bytes
+
+
+def decode_record(types: RecordTypes, key: bytes, value: bytes | None) -> LogRecord | None:
+    """Decode a record, or return None if its type is unknown. Raise ProtocolError if it is malformed."""
+    decoded_key = types.decode_key(key)
+    if decoded_key is None:
+        return None
+    decoded_value = None if value is None else types.decode_value(decoded_key, value)
+    return LogRecord(decoded_key, decoded_value, key, value)
 
 
 class Decision:

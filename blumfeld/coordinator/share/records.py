@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from blumfeld.coordinator.runtime.decision import LogRecord
+from blumfeld.coordinator.runtime.decision import LogRecord, decode_record
 from blumfeld.coordinator.share.batches import StateBatch
 from blumfeld.protocol.messages.coordinator_log import encode_key, encode_value
 from blumfeld.protocol.messages.share_state_log import (
@@ -33,11 +33,7 @@ VERSION: Final = 0
 
 def decode(key: bytes, value: bytes | None) -> LogRecord | None:
     """Decode a record, or return None if its type is unknown. Raise ProtocolError if it is malformed."""
-    decoded_key = RECORD_TYPES.decode_key(key)
-    if decoded_key is None:
-        return None
-    decoded_value = None if value is None else RECORD_TYPES.decode_value(decoded_key, value)
-    return LogRecord(decoded_key, decoded_value, key, value)
+    return decode_record(RECORD_TYPES, key, value)
 
 
 def snapshot(key: ShareKey, state: ShareState) -> LogRecord:

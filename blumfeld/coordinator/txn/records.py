@@ -8,7 +8,7 @@ Both versions are read, so a partition can move between Kafka and Blumfeld broke
 
 from __future__ import annotations
 
-from blumfeld.coordinator.runtime.decision import LogRecord
+from blumfeld.coordinator.runtime.decision import LogRecord, decode_record
 from blumfeld.coordinator.txn.state import Transaction, TransactionState
 from blumfeld.protocol.messages.coordinator_log import encode_key, encode_value
 from blumfeld.protocol.messages.transactions_log import RECORD_TYPES, TransactionLogKey, TransactionLogValue
@@ -16,11 +16,7 @@ from blumfeld.protocol.messages.transactions_log import RECORD_TYPES, Transactio
 
 def decode(key: bytes, value: bytes | None) -> LogRecord | None:
     """Decode a record, or return None if its type is unknown. Raise ProtocolError if it is malformed."""
-    decoded_key = RECORD_TYPES.decode_key(key)
-    if decoded_key is None:
-        return None
-    decoded_value = None if value is None else RECORD_TYPES.decode_value(decoded_key, value)
-    return LogRecord(decoded_key, decoded_value, key, value)
+    return decode_record(RECORD_TYPES, key, value)
 
 
 def transaction_record(transactional_id: str, transaction: Transaction, transaction_version: int) -> LogRecord:
