@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 from blumfeld.broker.dynamic_config.certificate_changes import changes_certificates, validate_certificates
 from blumfeld.broker.dynamic_config.listener_changes import validate_listeners
 from blumfeld.broker.dynamic_config.validation import ConfigChanges, validate_broker_configs, validate_resource
-from blumfeld.broker.forwarding import forward
 from blumfeld.cluster.controller.decision import ApiError
 from blumfeld.cluster.controller.default_replication import TARGETS
 from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
@@ -33,13 +32,8 @@ async def alter_configs(broker: Broker, context: Context, request: AlterConfigsR
     await changes.validate_async(
         lambda resource, requested: _validate_listener_changes(broker, context, resource, requested)
     )
-    if changes.to_forward:
-        inner = AlterConfigsRequest(resources=changes.to_forward, validate_only=request.validate_only)
-        before = broker.image
-        response = await forward(broker, context, inner)
-        changes.add_results(response.responses)
-        if not request.validate_only:
-            await changes.wait_until_applied(broker, before, _changed_names)
+    inner = AlterConfigsRequest(resources=changes.to_forward, validate_only=request.validate_only)
+    await changes.send_to_controller(broker, context, inner, _changed_names)
     return AlterConfigsResponse(
         responses=[
             AlterConfigsResponse.Resource(

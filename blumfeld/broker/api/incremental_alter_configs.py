@@ -14,7 +14,6 @@ from blumfeld.broker.dynamic_config.certificate_changes import changes_certifica
 from blumfeld.broker.dynamic_config.listener_changes import validate_listeners
 from blumfeld.broker.dynamic_config.loggers import change_levels
 from blumfeld.broker.dynamic_config.validation import ConfigChanges, validate_broker_configs, validate_resource
-from blumfeld.broker.forwarding import forward
 from blumfeld.cluster.controller.api.alter_configs import Operation, incremental_changes
 from blumfeld.cluster.controller.config_rules import is_list
 from blumfeld.cluster.controller.decision import ApiError
@@ -49,13 +48,8 @@ async def incremental_alter_configs(
     await changes.validate_async(
         lambda resource, requested: _validate_listener_changes(broker, context, resource, requested)
     )
-    if changes.to_forward:
-        inner = IncrementalAlterConfigsRequest(resources=changes.to_forward, validate_only=request.validate_only)
-        before = broker.image
-        response = await forward(broker, context, inner)
-        changes.add_results(response.responses)
-        if not request.validate_only:
-            await changes.wait_until_applied(broker, before, _changed_names)
+    inner = IncrementalAlterConfigsRequest(resources=changes.to_forward, validate_only=request.validate_only)
+    await changes.send_to_controller(broker, context, inner, _changed_names)
     return IncrementalAlterConfigsResponse(
         responses=[
             IncrementalAlterConfigsResponse.Resource(

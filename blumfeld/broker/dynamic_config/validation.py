@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Generic, TypeVar
 
+from blumfeld.broker.forwarding import forward
 from blumfeld.broker.metadata.published_image import MAX_CHANGE_WAIT_MS, wait_for_changes, wait_for_metadata
 from blumfeld.broker.network.connection_limits import ConnectionLimits
 from blumfeld.cluster.controller.config_messages import validate_value
@@ -24,14 +25,13 @@ from blumfeld.config.rules import rule_violations
 from blumfeld.config.tables import oauth, sasl, tls
 from blumfeld.config.values import ConfigError, Dynamic
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse
+from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from blumfeld.protocol.messages.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResponse,
 )
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Broker
+    from blumfeld.broker.context import Broker, Context
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.config.kafka_config import Config
 
@@ -86,15 +86,25 @@ class ConfigChanges(Generic[_Resource]):
             else:
                 self._results[resource] = error
 
-    def add_results(
-        self, parts: Iterable[AlterConfigsResponse.Resource | IncrementalAlterConfigsResponse.Resource]
+    async def send_to_controller(
+        self,
+        broker: Broker,
+        context: Context,
+        request: AlterConfigsRequest | IncrementalAlterConfigsRequest,
+        altered: Callable[[Mapping[str, str], _Resource], Iterable[str]],
     ) -> None:
-        """Record the controller's results for the forwarded resources."""
-        for part in parts:
+        """Forward a request for `to_forward`, record the controller's results, and wait until the changes apply."""
+        if not self.to_forward:
+            return
+        before = broker.image
+        response = await forward(broker, context, request)
+        for part in response.responses:
             resource = ConfigResource(part.resource_type, part.resource_name)
             self._results[resource] = ApiError(ErrorCode(part.error_code), part.error_message)
+        if not request.validate_only:
+            await self._wait_until_applied(broker, before, altered)
 
-    async def wait_until_applied(
+    async def _wait_until_applied(
         self, broker: Broker, before: MetadataImage, altered: Callable[[Mapping[str, str], _Resource], Iterable[str]]
     ) -> None:
         """Wait until this broker's metadata shows all config changes that the controller accepted.
