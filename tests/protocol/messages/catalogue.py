@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from blumfeld.protocol.keys import REMOVED_KEYS, ApiKey, request_class, response_class
 from blumfeld.protocol.schema import Message
+from tests.protocol.messages import quorum_state
 
 PACKAGE = "blumfeld.protocol.messages"
 
@@ -22,7 +23,6 @@ OTHER_MODULES = (
     "control_records",
     "consumer_protocol",
     "default_principal",
-    "quorum_state",
 )
 
 
@@ -51,7 +51,7 @@ def api_messages() -> tuple[type[Message], ...]:
 def other_messages() -> tuple[type[Message], ...]:
     """Return the classes of headers, internal topic records, control records and messages that clients embed."""
     modules = [import_module(f"{PACKAGE}.{name}") for name in OTHER_MODULES]
-    return tuple(message for module in modules for message in declared_in(module))
+    return tuple(message for module in (*modules, quorum_state) for message in declared_in(module))
 
 
 def declared_in(module: ModuleType) -> list[type[Message]]:
