@@ -17,6 +17,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.env.platform import system
+from blumfeld.node.private_files import write_atomically
 
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import ClusterImage
@@ -29,9 +30,7 @@ def write_listed_brokers(ready_file: str, cluster: ClusterImage) -> None:
     path = ready_file + SUFFIX
     epochs = {broker.id: broker.epoch for broker in cluster.brokers.values() if not broker.fenced}
     try:
-        with open(f"{path}.part", "w", encoding="utf-8") as file:
-            json.dump(epochs, file)
-        system.replace(f"{path}.part", path)
+        write_atomically(path, json.dumps(epochs))
     except OSError:
         with suppress(OSError):
             system.remove(path)

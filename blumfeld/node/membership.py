@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.env.platform import system
+from blumfeld.node.private_files import write_atomically
 
 if TYPE_CHECKING:
     from blumfeld.cluster.metadata.delta import MetadataDelta
@@ -46,10 +47,7 @@ class Membership(NamedTuple):
 
     def write(self, ready_file: str) -> None:
         """Write the file that belongs to `ready_file` atomically. Raises OSError."""
-        path = ready_file + SUFFIX
-        with open(f"{path}.part", "w", encoding="utf-8") as file:
-            json.dump(self._asdict(), file)
-        system.replace(f"{path}.part", path)
+        write_atomically(ready_file + SUFFIX, json.dumps(self._asdict()))
 
     @classmethod
     def read(cls, ready_file: str) -> Membership | None:

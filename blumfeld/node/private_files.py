@@ -1,41 +1,41 @@
-"""Files and directories that may contain passwords and are readable only by their owner."""
+"""Atomic writes, and files and directories that may contain passwords and are readable only by their owner."""
 
 from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 
 from blumfeld.env.platform import system
 
 
-@contextmanager
-def naming_errors(path: str) -> Iterator[None]:
-    """Set `path` as the file name of any OSError that is raised in the `with` block without one.
+def write_atomically(path: str, text: str, *, mode: int | None = None, sync: bool = False) -> None:
+    """Replace a file, so that a reader sees either the old or the new contents. Raises OSError.
 
-    For example, a write to a full disk raises an OSError without a file name.
+    With `mode`, the file never has wider permissions than those. With `sync`, the contents are durable on return.
     """
+    partial = f"{path}.part"
+    target: str | int = partial
+    if mode is not None:
+        with suppress(FileNotFoundError):
+            os.remove(partial)  # a leftover file may have wider permissions
+        target = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     try:
-        yield
+        with open(target, "w", encoding="utf-8") as file:
+            file.write(text)
+            if sync:
+                file.flush()
+                os.fsync(file.fileno())
     except OSError as error:
-        error.filename = error.filename or path
+        error.filename = error.filename or path  # a write to a full disk does not name its file
         raise
+    system.replace(partial, path)
 
 
 def write_privately(path: str, text: str, *, sync: bool = False) -> None:
     """Atomically replace a file, with mode 0600. With `sync`, the contents are durable on return. Raises OSError."""
-    partial = f"{path}.part"
-    with suppress(FileNotFoundError):
-        os.remove(partial)  # a leftover file may have wider permissions
-    descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-    with naming_errors(path), os.fdopen(descriptor, "w", encoding="utf-8") as file:
-        file.write(text if text.endswith("\n") else f"{text}\n")
-        if sync:
-            file.flush()
-            os.fsync(file.fileno())
-    system.replace(partial, path)
+    write_atomically(path, text if text.endswith("\n") else f"{text}\n", mode=0o600, sync=sync)
 
 
 def runtime_directory() -> Path:

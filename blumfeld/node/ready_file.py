@@ -29,6 +29,7 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
 from blumfeld.env.platform import system
+from blumfeld.node.private_files import write_atomically, write_privately
 
 DATA_READY_FILE = "ready.json"
 """The name of the ready file that a node with a control port writes in its log directory.
@@ -128,17 +129,9 @@ class Ready:
         }
         text = json.dumps(content)
         if self.control or self.inspection:  # these URLs may contain a secret
-            from blumfeld.node.private_files import write_privately
-
             write_privately(path, text)
-            return
-        partial = f"{path}.part"
-        try:
-            with open(partial, "w", encoding="utf-8") as file:
-                file.write(f"{text}\n")
-        except OSError as error:  # a failed write does not name its file
-            raise OSError(error.errno, error.strerror, error.filename or path) from error
-        system.replace(partial, path)
+        else:
+            write_atomically(path, f"{text}\n")
 
     def remove_if_unchanged(self, path: str) -> None:
         """Remove the ready file at `path`, unless another process has overwritten it."""

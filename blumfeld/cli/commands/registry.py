@@ -36,6 +36,7 @@ from blumfeld.launch.processes.registry import PASSWORD, PORT
 from blumfeld.launch.shutdown_signals import install_shutdown_handlers
 from blumfeld.launch.text_files import read_text_file
 from blumfeld.node.errors import StartError
+from blumfeld.node.private_files import write_atomically
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.registry import SCHEMAS_TOPIC
 from blumfeld.registry.access import Access
@@ -336,7 +337,7 @@ async def _run(
         url = url_of(server.listening).replace("http:", "https:" if server.tls else "http:")
         click.echo(f"blumfeld registry  {url}\n  cluster  {cluster.bootstrap_servers}\n  topic    {store.topic}")
         if url_file is not None:
-            _write_atomically(url_file, f"{url}\n")
+            write_atomically(url_file, f"{url}\n")
         app = App(registry, server.access, has_mutable_mode=server.has_mutable_mode)
         await serve_app(app, server.listening, stopping, tls=server.tls, max_connections=MAX_CONNECTIONS)
     finally:
@@ -361,12 +362,6 @@ async def _load(cluster: ClusterClient, store: Store, timeout_s: float) -> None:
                 raise StartError(await explain_client_error(cluster, error)) from error
         except ProtocolError as error:
             raise StartError(f"Cannot parse the broker's response: {error}") from error
-
-
-def _write_atomically(path: str, text: str) -> None:
-    with open(f"{path}.part", "w", encoding="utf-8") as file:
-        file.write(text)
-    os.replace(f"{path}.part", path)
 
 
 def _remove(path: str | None) -> None:
