@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterator
 from functools import cache
 from unittest.mock import patch
 
@@ -19,6 +18,7 @@ from blumfeld.cli.main import cli
 from blumfeld.testing import Cluster
 from tests.cli.changes.scenes import Facts, Scene
 from tests.cli.changes.table import OTHER_COMMANDS, REFUSED, SETTINGS, TABLE, WITHOUT_ROWS
+from tests.helpers.command_tree import native_commands
 from tests.helpers.waiting import wait_until
 
 SELECTOR = re.compile(r"<(?P<option>--\S+ |)(?P<value>\S+)\|(?P<second>\S+)>")
@@ -124,16 +124,6 @@ def test_command_changes_only_what_it_selects(scene_of, kind: type[Scene], row: 
         repeated = SELECTOR.sub(r"\g<option>\g<second> \g<option>\g<value>", marked)
         trial.check(repeated, expected | expected_changes(text, selector["second"], 1), may_be_refused=True)
     trial.check(line, expected)
-
-
-def native_commands(group: click.Group = cli, prefix: str = "") -> Iterator[tuple[str, click.Command]]:
-    context = click.Context(group)
-    for name in group.list_commands(context):
-        command = group.get_command(context, name)
-        if isinstance(command, click.Group):
-            yield from native_commands(command, f"{name} ")
-        else:
-            yield prefix + name, command
 
 
 def parameters_of(command: str) -> dict[str, bool]:
