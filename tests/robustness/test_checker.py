@@ -10,7 +10,9 @@ from pathlib import Path
 import pytest
 
 from blumfeld.coordinator.group.consumer import records as consumer_records
+from blumfeld.coordinator.group.consumer.group import ConsumerGroup
 from blumfeld.coordinator.group.consumer.member import ConsumerMember
+from blumfeld.coordinator.group.records import tombstone
 from blumfeld.coordinator.group.streams import records as streams_records
 from blumfeld.coordinator.group.streams.member import StreamsMember
 from blumfeld.coordinator.group.streams.tasks import Owned
@@ -422,7 +424,7 @@ def instance(name: str) -> LogRecord:
     return consumer_records.member("group", ConsumerMember(name, instance_id="static"))
 
 
-IS_GONE = consumer_records.current_tombstone("group", "ada")
+IS_GONE = tombstone(ConsumerGroup.CURRENT_KEY(group_id="group", member_id="ada"))
 OWNERS: dict[str, tuple[list[LogRecord], list[str]]] = {
     "revoked before reassignment": (
         [has("ada", {0: 2, 1: 2}), has("ada", {0: 2}, {1: 2}), has("ada", {0: 2}), has("bob", {1: 3})],

@@ -15,14 +15,11 @@ from typing import TYPE_CHECKING, ClassVar, NamedTuple
 from blumfeld.coordinator.group.consumer import records
 from blumfeld.coordinator.group.consumer.member import ConsumerMember, MemberState, Owned
 from blumfeld.coordinator.group.modern.group import NO_PARTITIONS, Assignment, ModernGroup, Replays, count
-from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages import offsets_log as log
 
 if TYPE_CHECKING:
     from blumfeld.coordinator.runtime.decision import LogRecord
     from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
-
-FIRST_COMMIT_VERSION_WITH_MEMBER_EPOCHS = 9
 
 
 class ResolvedRegex(NamedTuple):
@@ -72,41 +69,26 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
     def is_subscribed_to(self, topic: str) -> bool:
         return topic in self.subscribers or topic in self.regex_topics
 
-    def validate_offset_commit(self, request: OffsetCommitRequest, version: int, *, in_transaction: bool) -> ErrorCode:
-        epoch = request.generation_id_or_member_epoch
-        if epoch < 0 and not self.members:
-            return ErrorCode.NONE
-        if in_transaction and epoch == -1 and not request.member_id and request.group_instance_id is None:
-            return ErrorCode.NONE
-        member = self.members.get(request.member_id)
-        if member is None:
-            return ErrorCode.UNKNOWN_MEMBER_ID
-        is_classic = member.classic is not None
-        if not in_transaction and not is_classic and version < FIRST_COMMIT_VERSION_WITH_MEMBER_EPOCHS:
-            return ErrorCode.UNSUPPORTED_VERSION
-        if epoch == member.member_epoch or (epoch < member.member_epoch and _owned_all_since(member, request, epoch)):
-            return ErrorCode.NONE
-        return ErrorCode.ILLEGAL_GENERATION if is_classic else ErrorCode.STALE_MEMBER_EPOCH
+    def _is_classic(self, member: ConsumerMember) -> bool:
+        return member.classic is not None
 
-    def validate_offset_fetch(self, member_id: str | None, member_epoch: int) -> ErrorCode:
-        if member_id is None and member_epoch < 0:
-            return ErrorCode.NONE
-        member = self.members.get(member_id or "")
-        if member is None:
-            return ErrorCode.UNKNOWN_MEMBER_ID
-        if member_epoch == member.member_epoch:
-            return ErrorCode.NONE
-        return ErrorCode.STALE_MEMBER_EPOCH if member.classic is None else ErrorCode.ILLEGAL_GENERATION
+    def _owned_all_since(self, member: ConsumerMember, request: OffsetCommitRequest, epoch: int) -> bool:
+        """Return whether the member has owned every partition in an offset commit since `epoch` or earlier (KIP-1251).
 
-    def tombstones(self) -> Iterator[LogRecord]:
+        A partition that is pending revocation still counts as owned.
+        """
+        for topic in request.topics:
+            owned = member.owned.get(topic.topic_id, {})
+            revoking = member.revoking.get(topic.topic_id, {})
+            for partition in topic.partitions:
+                index = partition.partition_index
+                assigned_epoch = owned.get(index, revoking.get(index))
+                if assigned_epoch is None or epoch < assigned_epoch:
+                    return False
+        return True
+
+    def _last_tombstones(self) -> Iterator[LogRecord]:
         group_id = self.group_id
-        for member_id in self.members:
-            yield records.current_tombstone(group_id, member_id)
-        for member_id in self.members:
-            yield records.target_tombstone(group_id, member_id)
-        yield records.target_epoch_tombstone(group_id)
-        for member_id in self.members:
-            yield records.member_tombstone(group_id, member_id)
         for pattern in self.regexes:
             yield records.regex_tombstone(group_id, pattern)
         yield records.subscription_metadata_tombstone(group_id)
@@ -266,6 +248,9 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
 
     GROUP_KEY = log.ConsumerGroupMetadataKey
     MEMBER_KEY = log.ConsumerGroupMemberMetadataKey
+    CURRENT_KEY = log.ConsumerGroupCurrentMemberAssignmentKey
+    TARGET_KEY = log.ConsumerGroupTargetAssignmentMemberKey
+    TARGET_EPOCH_KEY = log.ConsumerGroupTargetAssignmentMetadataKey
     REPLAY: ClassVar[Replays] = {
         log.ConsumerGroupMetadataKey: _replay_epoch,
         log.ConsumerGroupPartitionMetadataKey: _replay_old_metadata,
@@ -275,19 +260,3 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         log.ConsumerGroupCurrentMemberAssignmentKey: ModernGroup.replay_current,
         log.ConsumerGroupRegularExpressionKey: _replay_regex,
     }
-
-
-def _owned_all_since(member: ConsumerMember, request: OffsetCommitRequest, epoch: int) -> bool:
-    """Return whether the member has owned every partition in an offset commit since `epoch` or earlier (KIP-1251).
-
-    A partition that is pending revocation still counts as owned.
-    """
-    for topic in request.topics:
-        owned = member.owned.get(topic.topic_id, {})
-        revoking = member.revoking.get(topic.topic_id, {})
-        for partition in topic.partitions:
-            index = partition.partition_index
-            assigned_epoch = owned.get(index, revoking.get(index))
-            if assigned_epoch is None or epoch < assigned_epoch:
-                return False
-    return True

@@ -87,7 +87,7 @@ class Membership:
                 f"Instance ID {instance_id} is in use by member {existing.member_id}, which has not left the group.",
             )
         member = existing._replace(member_id=member_id, member_epoch=0, previous_epoch=0)
-        to_write += _member_tombstones(group.group_id, existing.member_id)
+        to_write += group.member_tombstones(existing.member_id)
         to_write.append(records.member(group.group_id, member))
         to_write.append(records.target(group.group_id, member_id, group.targets.get(existing.member_id, NO_PARTITIONS)))
         to_write.append(records.current(group.group_id, member))
@@ -270,7 +270,7 @@ class Membership:
 
     def removal_records(self, group: ConsumerGroup, members: Collection[ConsumerMember]) -> list[LogRecord]:
         """Return the records that remove members and bump the group epoch."""
-        to_write = [record for member in members for record in _member_tombstones(group.group_id, member.member_id)]
+        to_write = [record for member in members for record in group.member_tombstones(member.member_id)]
         topics = group.topics_without(members)
         to_write += [records.regex_tombstone(group.group_id, pattern) for pattern in group.regexes_only_of(members)]
         epoch = group.epoch + 1
@@ -361,11 +361,3 @@ def check_instance(member: ConsumerMember, member_id: str, instance_id: str) -> 
             ErrorCode.FENCED_INSTANCE_ID,
             f"Member {member_id} was fenced: instance ID {instance_id} now belongs to member {member.member_id}.",
         )
-
-
-def _member_tombstones(group_id: str, member_id: str) -> list[LogRecord]:
-    return [
-        records.current_tombstone(group_id, member_id),
-        records.target_tombstone(group_id, member_id),
-        records.member_tombstone(group_id, member_id),
-    ]

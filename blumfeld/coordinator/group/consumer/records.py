@@ -72,10 +72,6 @@ def member(group_id: str, member: ConsumerMember) -> LogRecord:
     return record(ConsumerGroupMemberMetadataKey(group_id=group_id, member_id=member.member_id), value, _VERSION)
 
 
-def member_tombstone(group_id: str, member_id: str) -> LogRecord:
-    return tombstone(ConsumerGroupMemberMetadataKey(group_id=group_id, member_id=member_id))
-
-
 def target(group_id: str, member_id: str, assignment: Assignment) -> LogRecord:
     """Return the target assignment record of a member."""
     value = ConsumerGroupTargetAssignmentMemberValue(
@@ -86,18 +82,10 @@ def target(group_id: str, member_id: str, assignment: Assignment) -> LogRecord:
     return record(ConsumerGroupTargetAssignmentMemberKey(group_id=group_id, member_id=member_id), value, _VERSION)
 
 
-def target_tombstone(group_id: str, member_id: str) -> LogRecord:
-    return tombstone(ConsumerGroupTargetAssignmentMemberKey(group_id=group_id, member_id=member_id))
-
-
 def target_epoch(group_id: str, epoch: int, timestamp_ms: int) -> LogRecord:
     """Return the record with the group epoch for which the target assignment was computed."""
     value = ConsumerGroupTargetAssignmentMetadataValue(assignment_epoch=epoch, assignment_timestamp=timestamp_ms)
     return record(ConsumerGroupTargetAssignmentMetadataKey(group_id=group_id), value, _VERSION)
-
-
-def target_epoch_tombstone(group_id: str) -> LogRecord:
-    return tombstone(ConsumerGroupTargetAssignmentMetadataKey(group_id=group_id))
 
 
 def current(group_id: str, member: ConsumerMember) -> LogRecord:
@@ -111,10 +99,6 @@ def current(group_id: str, member: ConsumerMember) -> LogRecord:
     )
     key = ConsumerGroupCurrentMemberAssignmentKey(group_id=group_id, member_id=member.member_id)
     return record(key, value, _VERSION)
-
-
-def current_tombstone(group_id: str, member_id: str) -> LogRecord:
-    return tombstone(ConsumerGroupCurrentMemberAssignmentKey(group_id=group_id, member_id=member_id))
 
 
 def regex(group_id: str, pattern: str, resolved: ResolvedRegex) -> LogRecord:

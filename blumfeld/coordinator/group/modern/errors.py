@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.errors import ErrorCode
 
 
 class RequestRejected(Exception):
@@ -15,3 +12,13 @@ class RequestRejected(Exception):
         super().__init__(message)
         self.error = error
         self.message = message
+
+
+def fenced_epoch_error(epoch: int, member_epoch: int, assigned: str) -> RequestRejected:
+    """Return the error for a heartbeat with the wrong `epoch`. `assigned` is "partitions" or "tasks"."""
+    comparison = "greater" if epoch > member_epoch else "smaller"
+    return RequestRejected(
+        ErrorCode.FENCED_MEMBER_EPOCH,
+        f"The member epoch ({epoch}) is {comparison} than the epoch known to the coordinator "
+        f"({member_epoch}). The member must revoke all its {assigned} and rejoin.",
+    )

@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, Protocol, TypeAlias, TypeVar
 
+from blumfeld.coordinator.group.records import tombstone
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -31,6 +32,7 @@ Assignment: TypeAlias = Mapping[bytes, tuple[int, ...]]
 
 Replays: TypeAlias = "Mapping[type, Callable[[Any, Any, Any], None]]"
 
+FIRST_COMMIT_VERSION_WITH_MEMBER_EPOCHS = 9
 NO_PARTITIONS: Assignment = {}
 NO_EPOCH = -1
 """The assignment epoch of a group that has never had a target assignment."""
@@ -82,6 +84,10 @@ class ModernGroup(Generic[M]):
 
     A tombstone of the first type deletes the group. A tombstone of the second type deletes a member.
     """
+    CURRENT_KEY: ClassVar[type]
+    TARGET_KEY: ClassVar[type]
+    TARGET_EPOCH_KEY: ClassVar[type]
+    """The key types of a member's current assignment, of its target assignment, and of the assignment epoch."""
     REPLAY: ClassVar[Replays]
     """The replay function for each record key type. Tombstones for unknown entries are ignored."""
 
@@ -113,10 +119,40 @@ class ModernGroup(Generic[M]):
 
     def validate_offset_commit(self, request: OffsetCommitRequest, version: int, *, in_transaction: bool) -> ErrorCode:
         """Validate an offset commit and return an error code or NONE. `version` is the OffsetCommit version."""
-        raise NotImplementedError
+        epoch = request.generation_id_or_member_epoch
+        if epoch < 0 and not self.members:
+            return ErrorCode.NONE
+        if in_transaction and epoch == -1 and not request.member_id and request.group_instance_id is None:
+            return ErrorCode.NONE
+        member = self.members.get(request.member_id)
+        if member is None:
+            return ErrorCode.UNKNOWN_MEMBER_ID
+        is_classic = self._is_classic(member)
+        if not in_transaction and not is_classic and version < FIRST_COMMIT_VERSION_WITH_MEMBER_EPOCHS:
+            return ErrorCode.UNSUPPORTED_VERSION
+        if epoch == member.member_epoch or (
+            epoch < member.member_epoch and self._owned_all_since(member, request, epoch)
+        ):
+            return ErrorCode.NONE
+        return ErrorCode.ILLEGAL_GENERATION if is_classic else ErrorCode.STALE_MEMBER_EPOCH
 
     def validate_offset_fetch(self, member_id: str | None, member_epoch: int) -> ErrorCode:
         """Validate an offset fetch and return an error code or NONE."""
+        if member_id is None and member_epoch < 0:
+            return ErrorCode.NONE
+        member = self.members.get(member_id or "")
+        if member is None:
+            return ErrorCode.UNKNOWN_MEMBER_ID
+        if member_epoch == member.member_epoch:
+            return ErrorCode.NONE
+        return ErrorCode.ILLEGAL_GENERATION if self._is_classic(member) else ErrorCode.STALE_MEMBER_EPOCH
+
+    def _is_classic(self, member: M) -> bool:
+        """Return whether the member uses the classic protocol, which has other error codes."""
+        return False
+
+    def _owned_all_since(self, member: M, request: OffsetCommitRequest, epoch: int) -> bool:
+        """Return whether the member has owned every partition in an offset commit since `epoch` or earlier."""
         raise NotImplementedError
 
     @property
@@ -134,7 +170,24 @@ class ModernGroup(Generic[M]):
 
     def tombstones(self) -> Iterator[LogRecord]:
         """Yield the tombstones that delete the group, members first. Committed offsets are not included."""
+        group_id = self.group_id
+        for member_id in self.members:
+            yield tombstone(self.CURRENT_KEY(group_id=group_id, member_id=member_id))
+        for member_id in self.members:
+            yield tombstone(self.TARGET_KEY(group_id=group_id, member_id=member_id))
+        yield tombstone(self.TARGET_EPOCH_KEY(group_id=group_id))
+        for member_id in self.members:
+            yield tombstone(self.MEMBER_KEY(group_id=group_id, member_id=member_id))
+        yield from self._last_tombstones()
+
+    def _last_tombstones(self) -> Iterator[LogRecord]:
+        """Yield the tombstones of the group record and of the records that only this group type has."""
         raise NotImplementedError
+
+    def member_tombstones(self, member_id: str) -> list[LogRecord]:
+        """Return the tombstones that remove a member, assignments first."""
+        key_types = (self.CURRENT_KEY, self.TARGET_KEY, self.MEMBER_KEY)
+        return [tombstone(key_type(group_id=self.group_id, member_id=member_id)) for key_type in key_types]
 
     def durable_state(self) -> object:
         """Return the group's persisted state as a comparable value, for checking that replaying the log restores it."""

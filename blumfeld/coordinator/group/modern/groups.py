@@ -91,6 +91,12 @@ class ModernGroups(Generic[G]):
         if record.value is None and key_type is self._group_class.MEMBER_KEY:
             self.on_member_removed(group_id, record.key.member_id)
 
+    def _renew_session(self, group_id: str, member_id: str) -> None:
+        """Restart the member's session timer."""
+        kind = self._group_class.KIND
+        timeout_ms = self._shard.setting(group_id, f"{kind}.session.timeout.ms")
+        self._shard.timers.schedule((kind, "session", group_id, member_id), timeout_ms)
+
     def on_member_removed(self, group_id: str, member_id: str) -> None:
         """Cancel the timers of a member that was removed."""
         for deadline in ("session", "rebalance"):

@@ -115,14 +115,7 @@ class ShareGroup(ModernGroup[ShareMember]):
     def expires(self) -> bool:
         return False
 
-    def tombstones(self) -> Iterator[LogRecord]:
-        for member_id in self.members:
-            yield records.current_tombstone(self.group_id, member_id)
-        for member_id in self.members:
-            yield records.target_tombstone(self.group_id, member_id)
-        yield records.target_epoch_tombstone(self.group_id)
-        for member_id in self.members:
-            yield records.member_tombstone(self.group_id, member_id)
+    def _last_tombstones(self) -> Iterator[LogRecord]:
         yield records.states_tombstone(self.group_id)
         yield records.group_tombstone(self.group_id)
 
@@ -152,6 +145,9 @@ class ShareGroup(ModernGroup[ShareMember]):
 
     GROUP_KEY = log.ShareGroupMetadataKey
     MEMBER_KEY = log.ShareGroupMemberMetadataKey
+    CURRENT_KEY = log.ShareGroupCurrentMemberAssignmentKey
+    TARGET_KEY = log.ShareGroupTargetAssignmentMemberKey
+    TARGET_EPOCH_KEY = log.ShareGroupTargetAssignmentMetadataKey
     REPLAY: ClassVar[Replays] = {
         log.ShareGroupMetadataKey: _replay_epoch,
         log.ShareGroupMemberMetadataKey: ModernGroup.replay_member,

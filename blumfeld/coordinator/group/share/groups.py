@@ -262,19 +262,12 @@ class ShareGroups(ModernGroups[ShareGroup]):
         self._shard.config.causes.record(group.group_id, f"member {member.member_id} was removed: {reason}")
         metadata_hash = self._shard.hashes.of_topics(group.subscribers_with(member, None))
         to_write = [
-            records.current_tombstone(group.group_id, member.member_id),
-            records.target_tombstone(group.group_id, member.member_id),
-            records.member_tombstone(group.group_id, member.member_id),
+            *group.member_tombstones(member.member_id),
             records.group_epoch(group.group_id, group.epoch + 1, metadata_hash),
         ]
         if len(group.members) == 1:  # The next member is assigned without a delay.
             to_write.append(records.target_epoch(group.group_id, group.epoch + 1, 0))
         return Decision(to_write, responses)
-
-    def _renew_session(self, group_id: str, member_id: str) -> None:
-        """Restart the member's session timer."""
-        timeout_ms = self._shard.setting(group_id, "share.session.timeout.ms")
-        self._shard.timers.schedule((KIND, "session", group_id, member_id), timeout_ms)
 
     # --- State partition metadata ---
 

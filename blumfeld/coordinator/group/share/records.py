@@ -53,10 +53,6 @@ def member(group_id: str, member: ShareMember) -> LogRecord:
     return record(ShareGroupMemberMetadataKey(group_id=group_id, member_id=member.member_id), value, _VERSION)
 
 
-def member_tombstone(group_id: str, member_id: str) -> LogRecord:
-    return tombstone(ShareGroupMemberMetadataKey(group_id=group_id, member_id=member_id))
-
-
 def target(group_id: str, member_id: str, assignment: Assignment) -> LogRecord:
     """Return the target assignment record of a member."""
     topics = [_TargetTopic(topic_id=topic_id, partitions=list(parts)) for topic_id, parts in assignment.items()]
@@ -64,18 +60,10 @@ def target(group_id: str, member_id: str, assignment: Assignment) -> LogRecord:
     return record(key, ShareGroupTargetAssignmentMemberValue(topic_partitions=topics), _VERSION)
 
 
-def target_tombstone(group_id: str, member_id: str) -> LogRecord:
-    return tombstone(ShareGroupTargetAssignmentMemberKey(group_id=group_id, member_id=member_id))
-
-
 def target_epoch(group_id: str, epoch: int, timestamp_ms: int) -> LogRecord:
     """Return the record with the group epoch for which the target assignment was computed."""
     value = ShareGroupTargetAssignmentMetadataValue(assignment_epoch=epoch, assignment_timestamp=timestamp_ms)
     return record(ShareGroupTargetAssignmentMetadataKey(group_id=group_id), value, _VERSION)
-
-
-def target_epoch_tombstone(group_id: str) -> LogRecord:
-    return tombstone(ShareGroupTargetAssignmentMetadataKey(group_id=group_id))
 
 
 def current(group_id: str, member: ShareMember) -> LogRecord:
@@ -89,10 +77,6 @@ def current(group_id: str, member: ShareMember) -> LogRecord:
         ],
     )
     return record(ShareGroupCurrentMemberAssignmentKey(group_id=group_id, member_id=member.member_id), value, _VERSION)
-
-
-def current_tombstone(group_id: str, member_id: str) -> LogRecord:
-    return tombstone(ShareGroupCurrentMemberAssignmentKey(group_id=group_id, member_id=member_id))
 
 
 def states(group_id: str, states: StatePartitionMetadata) -> LogRecord:

@@ -20,7 +20,6 @@ from blumfeld.coordinator.group.streams import records
 from blumfeld.coordinator.group.streams.member import StreamsMember
 from blumfeld.coordinator.group.streams.tasks import NOTHING, Target, tasks
 from blumfeld.coordinator.group.streams.topology import Topology
-from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages import offsets_log as log
 
 if TYPE_CHECKING:
@@ -33,7 +32,6 @@ if TYPE_CHECKING:
         StreamsGroupHeartbeatResponse,
     )
 
-FIRST_COMMIT_VERSION_WITH_MEMBER_EPOCHS = 9
 FIRST_ASSIGNMENT_EPOCH = 1
 """The assignment epoch of a group that has never had a target assignment."""
 
@@ -87,23 +85,6 @@ class StreamsGroup(ModernGroup[StreamsMember]):
     def is_subscribed_to(self, topic: str) -> bool:
         return bool(self.members) and self.topology is not None and topic in self.topology.readers
 
-    def validate_offset_commit(self, request: OffsetCommitRequest, version: int, *, in_transaction: bool) -> ErrorCode:
-        epoch = request.generation_id_or_member_epoch
-        if epoch < 0 and not self.members:
-            return ErrorCode.NONE
-        if in_transaction and epoch == -1 and not request.member_id and request.group_instance_id is None:
-            return ErrorCode.NONE
-        member = self.members.get(request.member_id)
-        if member is None:
-            return ErrorCode.UNKNOWN_MEMBER_ID
-        if not in_transaction and version < FIRST_COMMIT_VERSION_WITH_MEMBER_EPOCHS:
-            return ErrorCode.UNSUPPORTED_VERSION
-        if epoch == member.member_epoch or (
-            epoch < member.member_epoch and self._owned_all_since(member, request, epoch)
-        ):
-            return ErrorCode.NONE
-        return ErrorCode.STALE_MEMBER_EPOCH
-
     def _owned_all_since(self, member: StreamsMember, request: OffsetCommitRequest, epoch: int) -> bool:
         """Return whether the member owns the active task for each partition in an offset commit (KIP-1251).
 
@@ -119,22 +100,7 @@ class StreamsGroup(ModernGroup[StreamsMember]):
                     return False
         return True
 
-    def validate_offset_fetch(self, member_id: str | None, member_epoch: int) -> ErrorCode:
-        if member_id is None and member_epoch < 0:
-            return ErrorCode.NONE
-        member = self.members.get(member_id or "")
-        if member is None:
-            return ErrorCode.UNKNOWN_MEMBER_ID
-        return ErrorCode.NONE if member_epoch == member.member_epoch else ErrorCode.STALE_MEMBER_EPOCH
-
-    def tombstones(self) -> Iterator[LogRecord]:
-        for member_id in self.members:
-            yield records.current_tombstone(self.group_id, member_id)
-        for member_id in self.members:
-            yield records.target_tombstone(self.group_id, member_id)
-        yield records.target_epoch_tombstone(self.group_id)
-        for member_id in self.members:
-            yield records.member_tombstone(self.group_id, member_id)
+    def _last_tombstones(self) -> Iterator[LogRecord]:
         yield records.group_tombstone(self.group_id)
         yield records.topology_tombstone(self.group_id)
 
@@ -254,6 +220,9 @@ class StreamsGroup(ModernGroup[StreamsMember]):
 
     GROUP_KEY = log.StreamsGroupMetadataKey
     MEMBER_KEY = log.StreamsGroupMemberMetadataKey
+    CURRENT_KEY = log.StreamsGroupCurrentMemberAssignmentKey
+    TARGET_KEY = log.StreamsGroupTargetAssignmentMemberKey
+    TARGET_EPOCH_KEY = log.StreamsGroupTargetAssignmentMetadataKey
     REPLAY: ClassVar[Replays] = {
         log.StreamsGroupMetadataKey: _replay_epoch,
         log.StreamsGroupTopologyKey: _replay_topology,

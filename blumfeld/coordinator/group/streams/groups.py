@@ -14,7 +14,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.coordinator.group.modern.errors import RequestRejected
+from blumfeld.coordinator.group.modern.errors import RequestRejected, fenced_epoch_error
 from blumfeld.coordinator.group.modern.groups import RETRY_MS, ModernGroups
 from blumfeld.coordinator.group.modern.target_assignment import TargetAssignmentBuilder
 from blumfeld.coordinator.group.records import group_tombstone
@@ -387,7 +387,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         self._shard.config.causes.record(group.group_id, f"member {member.member_id} was removed: {reason}")
         group_id = group.group_id
         to_write = [
-            *_tombstones(group_id, member.member_id),
+            *group.member_tombstones(member.member_id),
             records.group_epoch(
                 group_id,
                 group.epoch + 1,
@@ -411,10 +411,6 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             return describe_error(group_id, rejection.error, rejection.message)
 
     # --- Timers, metadata and replay ---
-
-    def _renew_session(self, group_id: str, member_id: str) -> None:
-        timeout_ms = self._shard.setting(group_id, "streams.session.timeout.ms")
-        self._timers.schedule((KIND, "session", group_id, member_id), timeout_ms)
 
     def _await_revocation(self, group_id: str, member: StreamsMember) -> None:
         """Start the member's rebalance timer if it has tasks to revoke, and cancel the timer otherwise."""
@@ -494,20 +490,12 @@ def _replace_static_member(
         )
     member = replaced._replace(member_id=member_id, member_epoch=JOINING_EPOCH, previous_epoch=JOINING_EPOCH)
     to_write += [
-        *_tombstones(group.group_id, replaced.member_id),
+        *group.member_tombstones(replaced.member_id),
         records.member(group.group_id, member),
         records.target(group.group_id, member_id, group.target_of(replaced.member_id)),
         records.current(group.group_id, member),
     ]
     return member
-
-
-def _tombstones(group_id: str, member_id: str) -> list[LogRecord]:
-    return [
-        records.current_tombstone(group_id, member_id),
-        records.target_tombstone(group_id, member_id),
-        records.member_tombstone(group_id, member_id),
-    ]
 
 
 def _needs_new_epoch(before: StreamsMember, after: StreamsMember) -> bool:
@@ -598,12 +586,7 @@ def _check_epoch(member: StreamsMember, epoch: int, reported: Target | None) -> 
         owned = member.owned.without_epochs()
         if all(_is_subset(task_set, others) for task_set, others in zip(reported, owned, strict=True)):
             return
-    comparison = "greater" if epoch > member.member_epoch else "smaller"
-    raise RequestRejected(
-        ErrorCode.FENCED_MEMBER_EPOCH,
-        f"The member epoch ({epoch}) is {comparison} than the epoch known to the coordinator "
-        f"({member.member_epoch}). The member must revoke all its tasks and rejoin.",
-    )
+    raise fenced_epoch_error(epoch, member.member_epoch, "tasks")
 
 
 def _is_subset(task_set: Tasks, others: Tasks) -> bool:

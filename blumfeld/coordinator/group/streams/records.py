@@ -86,10 +86,6 @@ def member(group_id: str, member: StreamsMember) -> LogRecord:
     return record(StreamsGroupMemberMetadataKey(group_id=group_id, member_id=member.member_id), value, _VERSION)
 
 
-def member_tombstone(group_id: str, member_id: str) -> LogRecord:
-    return tombstone(StreamsGroupMemberMetadataKey(group_id=group_id, member_id=member_id))
-
-
 def target(group_id: str, member_id: str, target: Target) -> LogRecord:
     """Return the target assignment record of a member."""
 
@@ -102,18 +98,10 @@ def target(group_id: str, member_id: str, target: Target) -> LogRecord:
     return record(StreamsGroupTargetAssignmentMemberKey(group_id=group_id, member_id=member_id), value, _VERSION)
 
 
-def target_tombstone(group_id: str, member_id: str) -> LogRecord:
-    return tombstone(StreamsGroupTargetAssignmentMemberKey(group_id=group_id, member_id=member_id))
-
-
 def target_epoch(group_id: str, epoch: int, timestamp_ms: int) -> LogRecord:
     """Return the record with the group epoch for which the target assignment was computed."""
     value = StreamsGroupTargetAssignmentMetadataValue(assignment_epoch=epoch, assignment_timestamp=timestamp_ms)
     return record(StreamsGroupTargetAssignmentMetadataKey(group_id=group_id), value, _VERSION)
-
-
-def target_epoch_tombstone(group_id: str) -> LogRecord:
-    return tombstone(StreamsGroupTargetAssignmentMetadataKey(group_id=group_id))
 
 
 def current(group_id: str, member: StreamsMember) -> LogRecord:
@@ -132,10 +120,6 @@ def current(group_id: str, member: StreamsMember) -> LogRecord:
     )
     key = StreamsGroupCurrentMemberAssignmentKey(group_id=group_id, member_id=member.member_id)
     return record(key, value, _VERSION)
-
-
-def current_tombstone(group_id: str, member_id: str) -> LogRecord:
-    return tombstone(StreamsGroupCurrentMemberAssignmentKey(group_id=group_id, member_id=member_id))
 
 
 def _active(tasks: ActiveTasks) -> list[_OwnedTasks]:

@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 
 from blumfeld.coordinator.group.consumer import records
-from blumfeld.coordinator.group.consumer.group import ResolvedRegex
+from blumfeld.coordinator.group.consumer.group import ConsumerGroup, ResolvedRegex
 from blumfeld.coordinator.group.consumer.member import ClassicMembership, ConsumerMember, MemberState
 from blumfeld.coordinator.group.member import MemberProtocol
 from blumfeld.coordinator.group.modern.metadata import TopicHashes
-from blumfeld.coordinator.group.records import decode
+from blumfeld.coordinator.group.records import decode, tombstone
 from tests.coordinator.group.harness import FakeTopics, Topic
 from tests.coordinator.kafka_records import assert_same_bytes
 from tests.interop.java import java_command, require_java
@@ -90,21 +90,22 @@ BOB = ConsumerMember(
     classic=ClassicMembership(45_000, (MemberProtocol("range", b"\1\2\3"),)),
 )
 
+CURRENT_TOMBSTONE, TARGET_TOMBSTONE, MEMBER_TOMBSTONE = ConsumerGroup("g").member_tombstones("ada")
 RECORDS = {
     "member": records.member("g", ADA),
     "classic member": records.member("g", BOB),
-    "member tombstone": records.member_tombstone("g", "ada"),
+    "member tombstone": MEMBER_TOMBSTONE,
     "group": records.group_epoch("g", 8, -5),
     "group without hash": records.group_epoch("g", 8, 0),
     "group tombstone": records.group_tombstone("g"),
     "old metadata tombstone": records.subscription_metadata_tombstone("g"),
     "target": records.target("g", "ada", {ORDERS: (0, 1)}),
-    "target tombstone": records.target_tombstone("g", "ada"),
+    "target tombstone": TARGET_TOMBSTONE,
     "target epoch": records.target_epoch("g", 8, NOW),
-    "target epoch tombstone": records.target_epoch_tombstone("g"),
+    "target epoch tombstone": tombstone(ConsumerGroup.TARGET_EPOCH_KEY(group_id="g")),
     "current": records.current("g", ADA),
     "current of nothing": records.current("g", BOB),
-    "current tombstone": records.current_tombstone("g", "ada"),
+    "current tombstone": CURRENT_TOMBSTONE,
     "regex": records.regex("g", "o.*", ResolvedRegex(frozenset({"orders", "old"}), 12, NOW)),
     "regex tombstone": records.regex_tombstone("g", "o.*"),
 }

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.coordinator.group.records import decode
+from blumfeld.coordinator.group.records import decode, tombstone
 from blumfeld.coordinator.group.share import records
-from blumfeld.coordinator.group.share.group import ShareMember, StatePartitionMetadata, StateTopic
+from blumfeld.coordinator.group.share.group import ShareGroup, ShareMember, StatePartitionMetadata, StateTopic
 from tests.coordinator.kafka_records import assert_same_bytes, printed_by
 
 PROGRAM = Path(__file__).parent / "java" / "ShareGroupRecords.java"
@@ -60,17 +60,18 @@ ADA = ShareMember(
 STATES = StatePartitionMetadata(
     {ORDERS: StateTopic("orders", frozenset({3}))}, {USERS: StateTopic("users", frozenset({0, 1, 2}))}, {OLD: "old"}
 )
+CURRENT_TOMBSTONE, TARGET_TOMBSTONE, MEMBER_TOMBSTONE = ShareGroup("g").member_tombstones("ada")
 RECORDS = {
     "member": records.member("g", ADA),
-    "member tombstone": records.member_tombstone("g", "ada"),
+    "member tombstone": MEMBER_TOMBSTONE,
     "group": records.group_epoch("g", 8, -5),
     "group tombstone": records.group_tombstone("g"),
     "target": records.target("g", "ada", {ORDERS: (0, 1)}),
-    "target tombstone": records.target_tombstone("g", "ada"),
+    "target tombstone": TARGET_TOMBSTONE,
     "target epoch": records.target_epoch("g", 8, NOW),
-    "target epoch tombstone": records.target_epoch_tombstone("g"),
+    "target epoch tombstone": tombstone(ShareGroup.TARGET_EPOCH_KEY(group_id="g")),
     "current": records.current("g", ADA),
-    "current tombstone": records.current_tombstone("g", "ada"),
+    "current tombstone": CURRENT_TOMBSTONE,
     "states": records.states("g", STATES),
     "states tombstone": records.states_tombstone("g"),
 }

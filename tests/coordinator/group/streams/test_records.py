@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.coordinator.group.records import decode
+from blumfeld.coordinator.group.records import decode, tombstone
 from blumfeld.coordinator.group.streams import records
+from blumfeld.coordinator.group.streams.group import StreamsGroup
 from blumfeld.coordinator.group.streams.member import Endpoint, MemberState, StreamsMember
 from blumfeld.coordinator.group.streams.tasks import Owned, Target
 from blumfeld.coordinator.group.streams.topology import Topology
@@ -91,20 +92,21 @@ def topology() -> Topology:
     return Topology.from_request(Given(epoch=3, subtopologies=[subtopology("0", "orders", sinks=("again",)), second]))
 
 
+CURRENT_TOMBSTONE, TARGET_TOMBSTONE, MEMBER_TOMBSTONE = StreamsGroup("g").member_tombstones("ada")
 RECORDS = {
     "member": records.member("g", ADA),
     "member of few words": records.member("g", BOB),
-    "member tombstone": records.member_tombstone("g", "ada"),
+    "member tombstone": MEMBER_TOMBSTONE,
     "group": records.group_epoch("g", 8, -5, 3, {"num.standby.replicas": "1"}),
     "group that is not ready": records.group_epoch("g", 8, 0, -1, {}),
     "group tombstone": records.group_tombstone("g"),
     "target": records.target("g", "ada", Target({"0": (1,), "1": (0, 2)}, {"1": (3,)})),
-    "target tombstone": records.target_tombstone("g", "ada"),
+    "target tombstone": TARGET_TOMBSTONE,
     "target epoch": records.target_epoch("g", 8, NOW),
-    "target epoch tombstone": records.target_epoch_tombstone("g"),
+    "target epoch tombstone": tombstone(StreamsGroup.TARGET_EPOCH_KEY(group_id="g")),
     "current": records.current("g", ADA),
     "current of nothing": records.current("g", BOB),
-    "current tombstone": records.current_tombstone("g", "ada"),
+    "current tombstone": CURRENT_TOMBSTONE,
     "topology": records.topology("g", topology()),
     "topology tombstone": records.topology_tombstone("g"),
 }
