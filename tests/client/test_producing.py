@@ -212,7 +212,7 @@ async def test_cancelled_append_stops_the_sender(world: World) -> None:
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(Producer(cluster, delivery).append(TOPIC, 0, [Message(b"x")], now_ms=1), 0.3)
     await asyncio.sleep(0.05)
-    assert not delivery._tasks
+    assert not delivery._tasks._tasks
     assert not delivery._states
     leader.host.resume()
 

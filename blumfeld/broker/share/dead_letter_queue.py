@@ -26,6 +26,7 @@ from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.cluster.replica.partition import ACKS_ALL
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.concurrency.executor import ThreadPool, run_in_thread
+from blumfeld.concurrency.task_set import TaskSet
 from blumfeld.config.dead_letters import AUTO_CREATE, COPY_RECORDS, PREFIX, TOPIC_ENABLE, queue_name_error
 from blumfeld.config.group_options import DEAD_LETTER_TOPIC
 from blumfeld.coordinator.broker_pool import BrokerPool
@@ -100,7 +101,7 @@ class DeadLetterQueues:
         self._brokers = BrokerPool(broker.env, broker.replicas.membership, listener, _NAME)
         self._thread = ThreadPool(broker.env.threads, _NAME)
         self._batches = asyncio.Semaphore(MAX_CONCURRENT_BATCHES)
-        self._tasks: set[asyncio.Task[int]] = set()
+        self._tasks = TaskSet()
 
     def brokers_changed(self) -> None:
         """Close the connections to brokers that are no longer available or whose address has changed."""
@@ -108,11 +109,7 @@ class DeadLetterQueues:
 
     async def stop(self) -> None:
         """Cancel the writes in progress. The next partition leader repeats them."""
-        tasks = list(self._tasks)
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            await asyncio.wait(tasks)
+        await self._tasks.stop()
         self._brokers.close()
         await self._thread.close()
 
@@ -122,10 +119,7 @@ class DeadLetterQueues:
         If the queue is invalid or stays unavailable, an error is logged and all of `letters` count as handled.
         """
         source = Source(group_id, partition.topic, partition.index)
-        task = asyncio.get_running_loop().create_task(self._write(source, partition, letters))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        return task
+        return self._tasks.start(self._write(source, partition, letters))
 
     async def _write(self, source: Source, partition: Partition, letters: Sequence[DeadLetters]) -> int:
         counts = self.counts[source.group_id] = self.counts.pop(source.group_id, Counts())

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.client.consumer.consumer import Consumed, Consumer
 from blumfeld.client.consumer.position import Jump, OnJump, Position, reconcile_all
 from blumfeld.client.errors import ClientError, NoBroker, RequestFailed
+from blumfeld.concurrency.task_set import TaskSet
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
 
@@ -83,7 +84,7 @@ class Fetcher:
         self._leaders: dict[Partition, int] = {}
         self._topics: dict[str, MetadataResponse.Topic] = {}
         self._connections: dict[int, NodeClient] = {}
-        self._tasks: dict[asyncio.Task[None], None] = {}  # An ordered set, for deterministic cancellation.
+        self._tasks = TaskSet()
         self._failure: Exception | None = None
 
     @property
@@ -160,10 +161,7 @@ class Fetcher:
 
     async def close(self) -> None:
         """Cancel the requests in flight and close the connections."""
-        tasks = list(self._tasks)
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await self._tasks.stop_ignoring_errors()
         for leader in list(self._connections):
             self._disconnect(leader)
 
@@ -173,9 +171,7 @@ class Fetcher:
         states = [self._states[topic_partition] for topic_partition in partitions]
         for state in states:
             state.is_in_flight = True
-        task = asyncio.get_running_loop().create_task(self._run_request(partitions, states, work))
-        self._tasks[task] = None
-        task.add_done_callback(self._tasks.pop)
+        self._tasks.start(self._run_request(partitions, states, work))
 
     async def _run_request(
         self, partitions: Collection[Partition], states: list[_FetchState], work: Callable[[], Awaitable[None]]

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeVar, cast
 
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.backoff import Backoff
+from blumfeld.concurrency.task_set import TaskSet
 from blumfeld.concurrency.time_slicing import yield_every
 from blumfeld.coordinator.broker_pool import BrokerPool
 from blumfeld.coordinator.share.machine import (
@@ -97,7 +98,7 @@ class SharePersister:
         self._replicas = replicas
         self._coordinator = coordinator
         self._brokers = BrokerPool(env, replicas.membership, listener, "share-states")
-        self._tasks: set[asyncio.Task[Any]] = set()
+        self._tasks = TaskSet()
 
     def apply(self, delta: MetadataDelta) -> None:
         """Close the connections to brokers that are no longer available or whose address has changed."""
@@ -106,11 +107,7 @@ class SharePersister:
 
     async def stop(self) -> None:
         """Cancel the pending requests and close the connections."""
-        tasks = list(self._tasks)
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            await asyncio.wait(tasks)
+        await self._tasks.stop()
         self._brokers.close()
 
     # --- For partition leaders ---
@@ -162,20 +159,14 @@ class SharePersister:
             if not isinstance(reply, asyncio.Future) and not self._is_retriable(key, reply):
                 return reply
             if isinstance(reply, asyncio.Future):
-                return self._task(self._retry_if_needed(api, key, part, reply))
-        return self._task(self._send_one(api, key, part))
+                return self._tasks.start(self._retry_if_needed(api, key, part, reply))
+        return self._tasks.start(self._send_one(api, key, part))
 
     def _is_retriable(self, key: ShareKey, result: R) -> bool:
         if result.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             # If this broker knows the partition, its metadata or the coordinator's is behind and will catch up.
             return self._replicas.image.topics.partition(key.topic_id, key.partition) is not None
         return result.error_code in RETRIABLE_ERRORS
-
-    def _task(self, work: Any) -> asyncio.Task[Any]:
-        task: asyncio.Task[Any] = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        return task
 
     async def _retry_if_needed(self, api: _Api[R], key: ShareKey, part: Any, reply: asyncio.Future[R]) -> R:
         result = await reply

@@ -27,6 +27,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.concurrency.backoff import Backoff
+from blumfeld.concurrency.task_set import TaskSet
 from blumfeld.coordinator.broker_pool import BrokerPool
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
@@ -112,7 +113,7 @@ class MarkerSender:
         self._pending: dict[str, _PendingMarkers] = {}
         self._queues: dict[int, _Batch] = {}
         """The queued markers by broker ID. A queue exists exactly while a task is draining it."""
-        self._tasks: dict[asyncio.Task[None], None] = {}
+        self._tasks = TaskSet()
 
     def __len__(self) -> int:
         """Return the number of transactions that are waiting for their markers."""
@@ -158,11 +159,7 @@ class MarkerSender:
         all_pending, self._pending = self._pending, {}
         for pending in all_pending.values():
             pending.finish()
-        tasks = list(self._tasks)
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            await asyncio.wait(tasks)
+        await self._tasks.stop()
         self._brokers.close()
 
     # --- Routing ---
@@ -197,13 +194,8 @@ class MarkerSender:
         queue = self._queues.get(broker_id)
         if queue is None:
             queue = self._queues[broker_id] = {}
-            self._start(self._drain_queue(broker_id, queue))
+            self._tasks.start(self._drain_queue(broker_id, queue))
         return queue
-
-    def _start(self, work: Awaitable[None]) -> None:
-        task = asyncio.ensure_future(work)
-        self._tasks[task] = None
-        task.add_done_callback(self._tasks.pop)
 
     # --- Sending ---
 
@@ -212,7 +204,7 @@ class MarkerSender:
         if isinstance(reply, Mapping):
             self._on_results(pending, reply)
         else:
-            self._start(self._await_local_write(pending, partitions, reply))
+            self._tasks.start(self._await_local_write(pending, partitions, reply))
 
     async def _await_local_write(
         self, pending: _PendingMarkers, partitions: set[TopicPartition], reply: Awaitable[Errors]

@@ -17,6 +17,7 @@ from collections.abc import Awaitable, Collection, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias
 
 from blumfeld.concurrency.backoff import Backoff
+from blumfeld.concurrency.task_set import TaskSet
 from blumfeld.coordinator.broker_pool import BrokerPool
 from blumfeld.coordinator.runtime.lazy_response import LazyResponse
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
@@ -106,7 +107,7 @@ class TransactionVerifier:
         self._brokers = BrokerPool(env, replicas.membership, listener, "txn-verification")
         self._queues: dict[int, list[_Verification]] = {}
         """The queued verifications by broker ID. A queue exists exactly while a task is draining it."""
-        self._tasks: dict[asyncio.Task[None], None] = {}
+        self._tasks = TaskSet()
         self._is_stopped = False
 
     def verify(
@@ -153,11 +154,7 @@ class TransactionVerifier:
     async def stop(self) -> None:
         """Stop the verifier. Pending and later verifications fail with a retriable error."""
         self._is_stopped = True
-        tasks = list(self._tasks)
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            await asyncio.wait(tasks)
+        await self._tasks.stop()
         for queue in self._queues.values():  # A task that was cancelled before it started has not failed its queue.
             for verification in queue:
                 verification.fail(ErrorCode.NETWORK_EXCEPTION)
@@ -183,9 +180,7 @@ class TransactionVerifier:
         queue = self._queues.get(broker_id)
         if queue is None:
             queue = self._queues[broker_id] = []
-            task = asyncio.get_running_loop().create_task(self._drain_queue(broker_id, queue))
-            self._tasks[task] = None
-            task.add_done_callback(self._tasks.pop)
+            self._tasks.start(self._drain_queue(broker_id, queue))
         return queue
 
     async def _drain_queue(self, broker_id: int, queue: list[_Verification]) -> None:

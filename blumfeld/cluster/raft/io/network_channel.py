@@ -5,12 +5,12 @@ Only a refused connection counts as evidence that the peer's process is down. A 
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Protocol
 
 from blumfeld.cluster.raft.core.events import Event, Failure, PeerUnreachable, RequestFailed, ResponseReceived, Send
+from blumfeld.concurrency.task_set import TaskSet
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.schema import UnsupportedFieldError
 from blumfeld.rpc.node_client import NodeConnectionError, Refused, UnsupportedByPeer
@@ -49,7 +49,7 @@ class NetworkChannel:
         self._cluster_id = cluster_id
         self._listener = listener
         self._post = post
-        self._tasks: dict[asyncio.Task[None], None] = {}
+        self._tasks = TaskSet()
         self.refusing: set[int] = set()
         """The ids of the nodes that refused the last connection and have sent no message since."""
         self.last_errors: dict[tuple[str, int], str | None] = {}
@@ -64,16 +64,11 @@ class NetworkChannel:
         """
 
     def send(self, effect: Send) -> None:
-        task = asyncio.get_running_loop().create_task(self._send_request(effect))
-        self._tasks[task] = None
-        task.add_done_callback(self._tasks.pop)
+        self._tasks.start(self._send_request(effect))
 
     async def close(self) -> None:
         """Cancel all in-flight requests."""
-        tasks = list(self._tasks)
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await self._tasks.stop_ignoring_errors()
 
     async def fetch(self, endpoint: Endpoint, request: messages.FetchRequest) -> messages.FetchResponse:
         """Send a Fetch request and return the response directly, without involving the Raft state machine.
