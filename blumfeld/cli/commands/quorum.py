@@ -7,11 +7,12 @@ from typing import TYPE_CHECKING
 
 import click
 
+from blumfeld.cli.common.advice import advice
 from blumfeld.cli.common.output import EMPTY_CELL, json_option, show
 from blumfeld.cli.common.session import client_command
 from blumfeld.client.admin.nodes import request_quorum
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.errors import check
+from blumfeld.client.errors import NoBroker, NodeConnectionError, RequestFailed, check
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumResponse
 from blumfeld.protocol.primitives import uuid_to_text
@@ -27,6 +28,8 @@ MAX_RETRIES = 150
 
 An election follows the removal of the current leader, for example.
 """
+FETCH_TIMEOUT_MS = 2000
+"""The default of controller.quorum.fetch.timeout.ms. A running voter fetches several times in that period."""
 
 
 def _parse_voter(context: click.Context, parameter: click.Parameter, text: str | None) -> tuple[int, str, int] | None:
@@ -109,11 +112,12 @@ async def _change_voters(
     request: Request[AddRaftVoterResponse | RemoveRaftVoterResponse],
     operation: str,
     already_applied_code: ErrorCode,
+    requirement: str,
 ) -> None:
     """Send a request that adds or removes a voter, and retry it after retriable errors.
 
     The error `already_applied_code` counts as success, because a retry gets that error if an earlier attempt succeeded
-    but its response was lost.
+    but its response was lost. `requirement` says what an unconfirmed change needs.
     """
 
     async def attempt() -> None:
@@ -121,7 +125,29 @@ async def _change_voters(
         if response.error_code != already_applied_code:
             check(response.error_code, operation, response.error_message)
 
-    await cluster.retry(attempt)
+    try:
+        await cluster.retry(attempt)
+    except (RequestFailed, NoBroker, NodeConnectionError) as error:
+        if not cluster.retry_timeout_s(error):
+            raise
+        raise click.ClickException(
+            f"{error}\nThe change may still apply, because a quorum uses its new voters before it commits them. "
+            f"{requirement} Then check the voters with {advice('quorum')}."
+        ) from error
+
+
+def _describe_majority(description: DescribeQuorumResponse, removed_id: int) -> str:
+    """Return the sentences that say which voters must run after a removal."""
+    voters, leader_id = _voters(description), description.topics[0].partitions[0].leader_id
+    remaining = sorted(voters.keys() - {removed_id})
+    majority, listed = len(remaining) // 2 + 1, ", ".join(map(str, remaining))
+    sentences = [f"Metadata changes need {majority} of the remaining voters ({listed}), so start those that are down."]
+    latest_fetch_ms = max(voter.last_fetch_timestamp for voter in voters.values())
+    for node_id in remaining:
+        silence_ms = latest_fetch_ms - voters[node_id].last_fetch_timestamp
+        if node_id != leader_id and silence_ms > FETCH_TIMEOUT_MS:
+            sentences.append(f"Voter {node_id} was not fetching from the leader.")
+    return " ".join(sentences)
 
 
 def _voters(description: DescribeQuorumResponse) -> dict[int, DescribeQuorumResponse.Topic.Partition.ReplicaState]:
@@ -151,7 +177,8 @@ async def _add(cluster: ClusterClient, description: DescribeQuorumResponse, node
         listeners=[AddRaftVoterRequest.Listener(name=name, host=host, port=port)],
     )
     already_applied_code = ErrorCode.DUPLICATE_VOTER if node_id not in _voters(description) else ErrorCode.NONE
-    await _change_voters(cluster, request, f"adding controller {node_id}", already_applied_code)
+    requirement = f"Make sure that the voters are running, and that they can reach node {node_id} at that address."
+    await _change_voters(cluster, request, f"adding controller {node_id}", already_applied_code, requirement)
 
 
 async def _remove(cluster: ClusterClient, description: DescribeQuorumResponse, node_id: int) -> None:
@@ -168,4 +195,5 @@ async def _remove(cluster: ClusterClient, description: DescribeQuorumResponse, n
     already_applied_code = (
         ErrorCode.VOTER_NOT_FOUND if len(voters) > 1 else ErrorCode.NONE
     )  # the last voter cannot be removed
-    await _change_voters(cluster, request, f"removing controller {node_id}", already_applied_code)
+    requirement = _describe_majority(description, node_id)
+    await _change_voters(cluster, request, f"removing controller {node_id}", already_applied_code, requirement)

@@ -22,8 +22,8 @@ RETRIABLE_ERRORS = [ErrorCode.REQUEST_TIMED_OUT, ErrorCode.NOT_LEADER_OR_FOLLOWE
 class FakeQuorum(ClusterClient):
     """A fake cluster that responds to voter changes with the given error codes, in order."""
 
-    def __init__(self, voters: list[int], error_codes: list[ErrorCode]) -> None:
-        super().__init__(Env.in_memory(), "127.0.0.1:9092", timeout_s=30)
+    def __init__(self, voters: list[int], error_codes: list[ErrorCode], timeout_s: float = 30) -> None:
+        super().__init__(Env.in_memory(), "127.0.0.1:9092", timeout_s=timeout_s)
         partition_of = DescribeQuorumResponse.Topic.Partition
         states = [
             partition_of.ReplicaState(replica_id=n, replica_directory_id=bytes(16), log_end_offset=1)
@@ -86,3 +86,20 @@ async def test_non_retriable_error_is_raised(voters: list[int], node: int, joins
 async def test_adding_a_voter_again_reports_that_it_is_already_a_voter() -> None:
     with pytest.raises(click.ClickException, match="Node 2 is already a voter"):
         await FakeQuorum([1, 2], []).change(2, joins=True)
+
+
+@pytest.mark.parametrize("code", RETRIABLE_ERRORS)
+@pytest.mark.parametrize(("node", "joins"), [(9, True), (2, False)])
+async def test_an_unconfirmed_change_may_still_apply(code: ErrorCode, node: int, joins: bool) -> None:
+    with pytest.raises(click.ClickException, match=f"{code.name}.*\nThe change may still apply"):
+        await FakeQuorum([1, 2, 3], [code], timeout_s=0.001).change(node, joins=joins)
+
+
+@pytest.mark.parametrize(("fetched_ms", "is_named"), [(-1, True), (50_000, True), (59_500, False)])
+async def test_an_unconfirmed_removal_names_the_voter_that_must_return(fetched_ms: int, is_named: bool) -> None:
+    cluster = FakeQuorum([1, 2, 3], [ErrorCode.REQUEST_TIMED_OUT], timeout_s=0.001)
+    for voter in cluster.found.topics[0].partitions[0].current_voters:
+        voter.last_fetch_timestamp = fetched_ms if voter.replica_id == 3 else 60_000
+    with pytest.raises(click.ClickException, match=r"need 2 of the remaining voters \(1, 3\)") as raised:
+        await cluster.change(2, joins=False)
+    assert ("Voter 3 was not fetching" in raised.value.message) == is_named
