@@ -40,7 +40,7 @@ class Access:
             raise RegistryError(
                 Code.FORBIDDEN,
                 f"The host name {name[:100]!r} is not allowed. Use localhost or an IP address, or start the registry"
-                " with --allow-host or a password.",
+                " with a password in BLUMFELD_REGISTRY_PASSWORD. A separate `blumfeld registry` also has --allow-host.",
             )
 
     def _is_authenticated(self, authorization: str) -> bool:

@@ -92,3 +92,9 @@ async def test_access(broker: Cluster, topic: str, access: Access, headers: dict
         assert response.status_code == status
         assert ("www-authenticate" in response.headers) == (status == 401)
         assert bool(api.store.state.subjects) == (status == 200)
+
+
+async def test_a_refused_host_name_gets_advice_that_also_works_for_up(broker: Cluster, topic: str) -> None:
+    async with Api(broker, topic, Access()) as api:
+        response = await api.http.get("/subjects", headers={"host": "registry"})
+    assert "BLUMFELD_REGISTRY_PASSWORD" in response.text

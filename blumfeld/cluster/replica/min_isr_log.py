@@ -74,7 +74,10 @@ class MinIsrLog:
         image = self._replicas.image
         origin = min_isr_origin(self._replicas.config, image.configs.of_topic(partition.topic))
         broker = image.cluster.brokers.get(self._replicas.membership.node_id)
-        endpoint = None if broker is None else broker.listeners.get(self._listener)
+        listeners = {} if broker is None else broker.listeners
+        endpoint = listeners.get(self._listener)
+        if endpoint is not None and endpoint.security_protocol:  # it may accept only the credentials of nodes
+            endpoint = next((other for other in listeners.values() if other is not endpoint), endpoint)
         options = ""
         if endpoint is not None:
             host = f"[{endpoint.host}]" if ":" in endpoint.host else endpoint.host

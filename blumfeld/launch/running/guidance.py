@@ -13,7 +13,7 @@ from blumfeld.launch.running.records import Address, Record
 from blumfeld.launch.running.selection import clusters_at
 from blumfeld.launch.running.start_command import advise_start, for_other_node, format_assignments
 from blumfeld.node.cluster_security import JAVA
-from blumfeld.node.plan import is_cluster_directory
+from blumfeld.node.plan import Plan, PlanError, is_cluster_directory
 
 _STATES = {RUNNING: "is running", STOPPED: "was stopped on request", DIED: "has died", UNKNOWN: "is not running"}
 
@@ -146,6 +146,8 @@ def advise_restart(cluster: LocalCluster, node: Node) -> str:
     node = _as_last_served(cluster, node)
     record, node_id = node.record, node.entry.id
     subject = f"node {node_id}"
+    if _is_decommissioned(node):
+        return f"Node {node_id} was decommissioned, and is no longer part of the cluster."
     if record.data is not None:
         options = ["--data", record.data, *(["--node", str(node_id)] if len(record.nodes) > 1 else [])]
         start = record.start
@@ -164,6 +166,17 @@ def advise_restart(cluster: LocalCluster, node: Node) -> str:
             f"{quote(cluster.bootstrap_servers)}`, which discards its data, and start a new one."
         )
     return f"Start {subject} again with `blumfeld up -d --node {node_id} --port {node.entry.addresses[0][1]}`."
+
+
+def _is_decommissioned(node: Node) -> bool:
+    """Return whether the node is known to have been removed from its cluster's data directory."""
+    try:
+        plan = Plan.find(node.record.data)
+    except (PlanError, OSError):
+        return False
+    if plan is None or plan.cluster_id != node.record.cluster_id:
+        return False
+    return all(planned.id != node.entry.id for planned in plan.nodes)
 
 
 def describe_unstartable(node_id: int) -> str:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from blumfeld.cluster.metadata.cluster import Endpoint
 from blumfeld.cluster.metadata.delta import difference
 from blumfeld.cluster.replica.min_isr_log import REPEAT_INTERVAL_S, MinIsrLog
 from tests.cluster.fake_cluster import FakeCluster
@@ -59,3 +60,20 @@ def test_followers_get_time_to_rejoin_after_an_outage(leader, rejoins):
 def test_a_follower_logs_nothing(leader):
     assert leader.change(leader=2, isr=[2]) == 0
     assert leader.check_after(15) == 0
+
+
+@pytest.mark.parametrize(
+    ("protocol", "has_client_listener", "options"),
+    [
+        (0, True, "-b host1:9001`"),
+        (2, True, "-b host1:9092 --command-config FILE`"),
+        (2, False, "-b host1:9001 --command-config FILE`"),
+    ],
+)
+def test_the_advice_avoids_a_secured_inter_broker_listener(leader, caplog, protocol, has_client_listener, options):
+    listeners = leader.world[1].replicas.image.cluster.brokers[1].listeners
+    listeners["PLAINTEXT"] = listeners["PLAINTEXT"]._replace(security_protocol=protocol)
+    if has_client_listener:
+        listeners["CLIENTS"] = Endpoint("CLIENTS", "host1", 9092, 3)
+    leader.change(isr=[1])
+    assert options in caplog.text

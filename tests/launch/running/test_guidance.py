@@ -26,8 +26,9 @@ from blumfeld.launch.services import Services
 from blumfeld.launch.settings.planning import StartOptions
 from blumfeld.launch.settings.resolution import resolve
 from blumfeld.node.errors import StartError
-from blumfeld.node.plan import PLAN_FILE
+from blumfeld.node.plan import PLAN_FILE, NodePlan, Plan
 from blumfeld.node.ready_file import Ready
+from blumfeld.recovery.node_removal import remove_node
 
 PORTS = {1: 9092, 2: 9093}
 
@@ -278,3 +279,14 @@ def test_status_fails_instead_of_listing_nothing_if_it_cannot_read_the_records(m
     (records.records_directory() / "7.json").mkdir()
     code, output = run("status --json")
     assert (code, output.startswith("Error: Cannot read the records")) == (1, True)
+
+
+def test_status_does_not_advise_starting_a_decommissioned_node(machine, tmp_path):
+    record = without_node_1(machine, f"id {tmp_path}")
+    nodes = tuple(NodePlan(n, "127.0.0.1", port, 0, bytes(16), str(tmp_path / str(n))) for n, port in PORTS.items())
+    Plan(record.cluster_id, "dev", {}, nodes).save(str(tmp_path / PLAN_FILE))
+    assert "blumfeld up" in run("status")[1]
+    remove_node(str(tmp_path), 1)
+    _, output = run("status")
+    assert "Node 1 was decommissioned" in output
+    assert "blumfeld up" not in output
