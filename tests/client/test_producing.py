@@ -226,3 +226,16 @@ async def test_keys_and_values_may_be_any_buffer(world: World) -> None:
     [record] = await read(cluster, TOPIC)
     assert (record.key, record.value, list(record.headers)) == (b"key", b"value", [("trace", b"7")])
     await cluster.close()
+
+
+@pytest.mark.parametrize(("replicas", "cause"), [(2, "NOT_ENOUGH_REPLICAS"), (1, "LEADER_NOT_AVAILABLE")])
+@simulated(brokers=3)
+async def test_a_delivery_timeout_names_the_error_that_was_retried(world: World, replicas: int, cause: str) -> None:
+    cluster = client_of(world)
+    await cluster.create_topic(TOPIC, 1, replicas, CONFIG)
+    world.brokers[await leader_of(cluster, TOPIC)].host.pause()
+    await asyncio.sleep(60)  # the controller fences the broker
+    producer = IdempotentProducer(cluster, delivery_timeout_s=15)
+    outcome = await (await producer.post(TOPIC, Message(b"0")))
+    await producer.close()
+    assert cause in str(outcome.error)
