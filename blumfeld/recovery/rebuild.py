@@ -47,6 +47,13 @@ def survey(
     copies = {node.id: read_metadata(node) for node in nodes}
     for node in all_nodes:
         repair.findings.append(f"Node {node.id}: {_describe(copies[node.id]) if node.log_dirs else 'no data'}")
+    repair.findings += [
+        f"Warning: {path}, a log directory of node {node.id}, has no data, so the repair treats it as lost. If its "
+        "disk is only unmounted, mount it before the repair and before any unclean election."
+        for node in nodes
+        for path in node.config.log_dirs
+        if path.rstrip("/") not in node.log_dirs
+    ]
     candidates = [node for node in nodes if survivor_id in (None, node.id)]
     if not candidates:
         raise StartError(f"node {survivor_id} has no data. Choose a node that has data, or omit --node")
@@ -94,12 +101,18 @@ def plan_rebuild(nodes: Sequence[StoppedNode], survivor_id: int | None = None, s
         _restore_known_strays(repair, found.draft, found.nodes)
     if not found.is_intact:
         compensate_for_lost_metadata(repair, found.draft, found.nodes)
+    _warn_of_unknown_topics(repair, found.draft, found.nodes)
     voters = VoterSet([survivor.as_voter(found.voters)])
     lost = {*found.voters.ids, *(node.id for node in nodes)}
     add_rewrite(repair, found.draft, found.nodes, voters=voters, position=found.position, lost=lost)
     instructions = [f"Start node {survivor.id}." if len(nodes) == 1 else "Start the cluster. The other nodes rejoin."]
     elsewhere = sorted(found.voters.ids - {node.id for node in nodes})
     if elsewhere:
+        repair.findings.append(
+            f"Warning: the metadata of the controller(s) {', '.join(map(str, elsewhere))} was not compared. If the "
+            f"cluster kept running without node {survivor.id}, it can lose the topics and acknowledged records of that "
+            "time. Preview this command on every surviving controller, and choose the highest epoch, then offset."
+        )
         instructions.append(
             f"Then, on the controller(s) {', '.join(map(str, elsewhere))}, run `blumfeld recover rejoin` or use an "
             "empty disk. Start those controllers, and restart the other brokers. List the voters with `blumfeld "
@@ -108,6 +121,17 @@ def plan_rebuild(nodes: Sequence[StoppedNode], survivor_id: int | None = None, s
         )
     repair.next_steps[:0] = instructions
     return track(repair, nodes, "quorum", node=survivor.id, metadata=source)
+
+
+def _warn_of_unknown_topics(repair: Repair, draft: Draft, nodes: Sequence[StoppedNode]) -> None:
+    """Name the topics whose records the nodes will stop serving, as with an old backup or that of another cluster."""
+    known = {None, *draft.topic_ids.values()}
+    logs = (log for node in nodes for log in node.logs.values())
+    if topics := sorted({log.topic for log in logs if log.topic_id not in known and not log.is_empty}):
+        repair.findings.append(
+            f"Warning: this metadata lacks {len(topics)} topic(s) with records on disk, such as {topics[0]}. Their "
+            "logs become stray logs at the next start, and `blumfeld recover strays` can then restore them."
+        )
 
 
 def require_controller(node: StoppedNode) -> None:

@@ -457,3 +457,27 @@ def test_a_partial_restore_of_a_named_topic_fails(killed_broker: Path, tmp_path:
 )
 def test_contradictory_and_empty_options_are_refused(tmp_path: Path, arguments: str, error: str) -> None:
     assert error in recover(*arguments.split(), "--data", tmp_path, "--execute", exit_code=2)
+
+
+@pytest.mark.slow
+def test_the_plan_names_a_log_directory_without_data(data: Path, tmp_path: Path) -> None:
+    assert "Warning" not in recover("quorum", "--set", f"log.dirs={data / '1'}/")
+    plan = recover("quorum", "--set", f"log.dirs={data / '1'},{tmp_path / 'unmounted'}")
+    assert f"Warning: {tmp_path / 'unmounted'}, a log directory of node 1, has no data" in plan
+
+
+@pytest.mark.slow
+def test_the_plan_names_topics_that_the_chosen_metadata_lacks(data: Path, tmp_path: Path) -> None:
+    with running(tmp_path, "--data", str(tmp_path / "other")) as broker:
+        fill(broker.kafka)  # the same name, with another topic ID
+    plan = recover("quorum", "--data", data, "--metadata", tmp_path / "other" / "1" / METADATA)
+    assert "lacks 1 topic(s) with records on disk, such as orders" in plan
+
+
+@pytest.mark.slow
+def test_the_plan_warns_of_lost_records_unless_it_has_compared_all_voters(tmp_path: Path) -> None:
+    with serving(tmp_path / "data", "--brokers", "2", "--port", "0") as kafka:
+        fill(kafka)
+    assert "Warning" not in recover("quorum", "--data", tmp_path / "data")
+    alone = shutil.copytree(tmp_path / "data" / "1", tmp_path / "alone")
+    assert "can lose the topics and acknowledged records" in recover("quorum", "--set", f"log.dirs={alone}")
