@@ -1,4 +1,4 @@
-# Publishes a version after all tests and builds have passed.
+# Publishes a version after all tests and builds have passed on Linux x86-64.
 # docs/internals/releasing.md lists what the owner sets up once.
 name: Release
 
@@ -17,16 +17,25 @@ jobs:
       - uses: actions/checkout@v7
       - run: .github/check-version "$GITHUB_REF_NAME"
 
-  tests: # also builds the images
-    needs: version
-    uses: ./.github/workflows/ci.yml
-
-  wheels:
+  linux:
     needs: version
     uses: ./.github/workflows/wheels.yml
+    with:
+      os: ubuntu-24.04
+
+  other-platforms: # a platform that fails uploads no wheels, so its users get the pure wheel
+    needs: version
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [ubuntu-24.04-arm, macos-latest, windows-latest]
+    uses: ./.github/workflows/wheels.yml
+    with:
+      os: ${{ matrix.os }}
 
   publish-package:
-    needs: [tests, wheels]
+    needs: [linux, other-platforms]
+    if: ${{ !cancelled() && needs.linux.result == 'success' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     environment: pypi
@@ -42,6 +51,8 @@ jobs:
 
   publish-image:
     needs: publish-package # so that the rules of the environment `pypi` also protect the image
+    # By default, a failure of other-platforms would skip this job too.
+    if: ${{ !cancelled() && needs.publish-package.result == 'success' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
@@ -54,17 +65,20 @@ jobs:
       - run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
         env:
           TOKEN: ${{ github.token }}
-      - name: Push both images under one tag
+      - name: Push the images under one tag
         run: |
           name="ghcr.io/${GITHUB_REPOSITORY,,}" # image names must be lower case
           version="${GITHUB_REF_NAME#v}"
-          for arch in amd64 arm64; do
-            docker load --input "$arch.tar"
-            docker tag blumfeld "$name:$version-$arch"
-            docker push "$name:$version-$arch"
+          images=()
+          for archive in *.tar; do # arm64.tar is missing if its build or test failed
+            image="$name:$version-${archive%.tar}"
+            docker load --input "$archive"
+            docker tag blumfeld "$image"
+            docker push "$image"
+            images+=("$image")
           done
           tags=(--tag "$name:$version")
           if [[ $version =~ ^[0-9.]+$ ]]; then # not a pre-release
             tags+=(--tag "$name:latest")
           fi
-          docker buildx imagetools create "${tags[@]}" "$name:$version-amd64" "$name:$version-arm64"
+          docker buildx imagetools create "${tags[@]}" "${images[@]}"

@@ -1,14 +1,31 @@
+# Tests one platform, and builds its compiled wheels if the tests pass.
 name: Wheels
 
 on:
   workflow_call: # release.yml
+    inputs:
+      os:
+        description: The label of the runner
+        type: string
+        required: true
   workflow_dispatch:
+    inputs:
+      os:
+        description: The label of the runner
+        type: string
+        default: ubuntu-24.04
 
 permissions:
   contents: read
 
 jobs:
+  tests: # also builds the image
+    uses: ./.github/workflows/tests.yml
+    with:
+      os: ${{ inputs.os }}
+
   pure: # the sdist, and a wheel for the platforms that have no compiled one
+    if: inputs.os == 'ubuntu-24.04'
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     steps:
@@ -26,12 +43,9 @@ jobs:
           if-no-files-found: error
 
   compiled:
-    runs-on: ${{ matrix.os }}
+    needs: tests
+    runs-on: ${{ inputs.os }}
     timeout-minutes: 180
-    strategy:
-      fail-fast: false
-      matrix:
-        os: [ubuntu-24.04, ubuntu-24.04-arm, macos-latest, windows-latest]
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
@@ -43,6 +57,6 @@ jobs:
         shell: bash
       - uses: actions/upload-artifact@v7
         with:
-          name: dist-${{ matrix.os }}
+          name: dist-${{ inputs.os }}
           path: dist/*.whl
           if-no-files-found: error
