@@ -7,17 +7,17 @@ them. `NodeContext` holds only the components that controllers also have. A `Con
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Generator
-from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
+from collections.abc import Callable
+from typing import TYPE_CHECKING, TypeAlias
 
 from blumfeld.broker.earlier_cluster import EarlierClusterCheck
 from blumfeld.broker.metadata.response_cache import ResponseCache
+from blumfeld.broker.request_types import Context as Context
 from blumfeld.concurrency.awaitables import Reply as Reply
 from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.concurrency.time_slicing import TimeSlicer
 
 if TYPE_CHECKING:
-    from blumfeld.broker.dispatch import Peer
     from blumfeld.broker.fetch.fetch_session_cache import FetchSessionCache
     from blumfeld.broker.metadata.recently_fenced import RecentlyFenced
     from blumfeld.broker.middleware.topic_metrics import Meter
@@ -33,11 +33,6 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.txn.partition_verifier import TransactionVerifier
     from blumfeld.coordinator.txn.transaction_coordinator import TransactionCoordinator
     from blumfeld.env.environment import Env
-    from blumfeld.protocol.messages.header import RequestHeader
-    from blumfeld.security.authorizer import Permissions
-    from blumfeld.security.principal import Principal
-
-_Response = TypeVar("_Response")
 
 
 ReplicaSelector: TypeAlias = "Callable[[Partition, int, str, str], int]"
@@ -45,18 +40,6 @@ ReplicaSelector: TypeAlias = "Callable[[Partition, int, str, str], int]"
 
 It takes (partition, offset, client rack, listener) and returns a broker ID, or -1 for the leader.
 """
-
-
-class OrderedResponse(Generic[_Response]):
-    """An awaitable response that blocks all later requests on its connection, including Produce requests."""
-
-    __slots__ = ("response",)
-
-    def __init__(self, response: Awaitable[_Response]) -> None:
-        self.response = response
-
-    def __await__(self) -> Generator[Any, None, _Response]:
-        return self.response.__await__()
 
 
 class NodeContext:
@@ -150,65 +133,6 @@ class Broker(NodeContext):
     def verifier(self) -> TransactionVerifier:
         """The component that asks coordinators whether a partition was added to a transaction."""
         return self.open_transactions().verifier
-
-
-class Context:
-    """The context of one request: its header and the connection that it arrived on."""
-
-    __slots__ = ("access", "api_version", "header", "peer")
-
-    def __init__(self, header: RequestHeader, peer: Peer, access: Permissions | None = None) -> None:
-        self.header = header
-        self.api_version = header.request_api_version
-        self.peer = peer
-        self.access = access
-        """The client's permissions, or None if the handler has nothing to check.
-
-        The value is None without an authorizer, for a super user, for a follower's authorized fetch, and for the APIs
-        that a broker accepts from any client.
-        """
-
-    @classmethod
-    def without_header(cls, peer: Peer, key: int, version: int) -> Context:
-        """Create the context for an ApiVersions request with an unknown version.
-
-        The header of such a request cannot be decoded.
-        """
-        from blumfeld.protocol.messages.header import RequestHeader
-
-        return cls(
-            RequestHeader(request_api_key=key, request_api_version=version, correlation_id=-1, client_id=None), peer
-        )
-
-    @property
-    def client_id(self) -> str:
-        return self.header.client_id or ""
-
-    @property
-    def client_host(self) -> str:
-        return self.peer.host
-
-    @property
-    def connection_id(self) -> int:
-        return self.peer.connection_id
-
-    @property
-    def listener(self) -> str:
-        return self.peer.listener
-
-    @property
-    def principal(self) -> Principal:
-        """The principal that sent the request."""
-        return self.peer.principal
-
-    @property
-    def local_host(self) -> str:
-        """The local IP address that the client connected to."""
-        return self.peer.local_host
-
-    @property
-    def local_port(self) -> int:
-        return self.peer.local_port
 
 
 def current_config(node: NodeContext) -> Config:

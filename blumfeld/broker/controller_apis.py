@@ -12,8 +12,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.broker.api.api_versions import add_features, build_api_versions_response
-from blumfeld.broker.dispatch import Api, Dispatcher
+from blumfeld.broker.dispatch import Dispatcher
 from blumfeld.broker.middleware.chain import Layer
+from blumfeld.broker.request_types import Api
 from blumfeld.cluster.controller.api_table import CONTROLLER_APIS, ControllerApi, HandlerKind
 from blumfeld.cluster.controller.context import ControllerContext
 from blumfeld.cluster.controller.error_responses import adapt_to_version
@@ -23,7 +24,7 @@ from blumfeld.protocol.versions import SERVED_VERSIONS
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Context, NodeContext
-    from blumfeld.broker.dispatch import Handler
+    from blumfeld.broker.request_types import Handler
     from blumfeld.cluster.membership.controller_channel import LocalController
     from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
     from blumfeld.protocol.messages.envelope import EnvelopeRequest, EnvelopeResponse

@@ -11,8 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from blumfeld.broker.api_table import SERVED
-from blumfeld.broker.context import Context
-from blumfeld.broker.dispatch import Peer
+from blumfeld.broker.request_types import Context, Peer
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.concurrency.time_slicing import yield_to_loop
@@ -34,7 +33,7 @@ from blumfeld.rpc.errors import NodeConnectionError
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker
-    from blumfeld.broker.dispatch import Handler
+    from blumfeld.broker.request_types import Handler
     from blumfeld.protocol.schema import R, Request
 
 TIMEOUT_S: Final = 2.0

@@ -8,10 +8,10 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from blumfeld.broker.api.api_versions import build_api_versions_response
-from blumfeld.broker.context import Context
-from blumfeld.broker.dispatch import Api, Dispatcher, Peer
+from blumfeld.broker.dispatch import Dispatcher
 from blumfeld.broker.network.connection_limits import ConnectionLimits
 from blumfeld.broker.network.listener import Listener
+from blumfeld.broker.request_types import Api, Context, Peer
 from blumfeld.config.kafka_config import Config, load
 from blumfeld.env.environment import Env
 from blumfeld.protocol.frame import encode_request

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from blumfeld.broker.context import Context
-from blumfeld.broker.dispatch import Api, Dispatcher, Handler, Peer, Start
+from blumfeld.broker.dispatch import Dispatcher
 from blumfeld.broker.middleware.chain import Layer, Middleware
+from blumfeld.broker.request_types import Api, Context, Handler, Peer, Start
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.frame import decode_response
 from blumfeld.protocol.keys import ApiKey

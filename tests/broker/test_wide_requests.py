@@ -12,8 +12,8 @@ import pytest
 
 from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.api.produce import produce
-from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.produce.sliced_produce import produce_in_parts
+from blumfeld.broker.request_types import OrderedResponse
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import TimeSlicer
 from blumfeld.env.clock import ManualClock

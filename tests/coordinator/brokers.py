@@ -13,8 +13,7 @@ from functools import partial
 from importlib import import_module
 from typing import Any, Self, cast
 
-from blumfeld.broker.context import Context
-from blumfeld.broker.dispatch import Peer
+from blumfeld.broker.request_types import Context, Peer
 from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.cluster.metadata.image import MetadataImage
 from blumfeld.config.kafka_config import Config, Layer

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import contextmanager, nullcontext
 from types import SimpleNamespace
 
-from blumfeld.broker.dispatch import Peer, PendingResponse
+from blumfeld.broker.request_types import Peer, PendingResponse
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import decode_response, encode_request
 from blumfeld.protocol.keys import ApiKey, request_class

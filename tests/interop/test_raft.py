@@ -17,8 +17,9 @@ from typing import Any
 import pytest
 
 from blumfeld.broker.api.api_versions import build_api_versions_response
-from blumfeld.broker.dispatch import Api, Dispatcher
+from blumfeld.broker.dispatch import Dispatcher
 from blumfeld.broker.network.listener import Listener
+from blumfeld.broker.request_types import Api
 from blumfeld.cluster.raft.core.options import RaftOptions
 from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.cluster.raft.driver import RaftDriver

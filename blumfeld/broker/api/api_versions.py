@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from blumfeld.broker.context import Broker, Context, NodeContext
-    from blumfeld.broker.dispatch import Api
+    from blumfeld.broker.request_types import Api
 
 MAX_NAME_LENGTH = 249
 """The maximum stored length of a client's ID, software name and software version."""

@@ -11,7 +11,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Context
+    from blumfeld.broker.request_types import Context
 
 
 def sasl_authenticate(_: object, context: Context, request: SaslAuthenticateRequest) -> SaslAuthenticateResponse:

@@ -13,7 +13,7 @@ from blumfeld.protocol.messages.sasl_handshake import PROBE_MECHANISM, SaslHands
 from blumfeld.security.principal import ANONYMOUS
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Context
+    from blumfeld.broker.request_types import Context
 
 _log = logging.getLogger("blumfeld.broker")
 

@@ -19,9 +19,8 @@ from blumfeld.protocol.messages.incremental_alter_configs import (
 from blumfeld.security.acls import Operation
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Context
     from blumfeld.broker.controller_apis import ControllerNode
-    from blumfeld.broker.dispatch import Handler
+    from blumfeld.broker.request_types import Context, Handler
     from blumfeld.security.authorizer import Authorizer
 
 

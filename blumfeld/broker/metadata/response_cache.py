@@ -22,9 +22,9 @@ from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.protocol.frame import EncodedResponse
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Reply
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.metadata.topics import TopicImage
+    from blumfeld.concurrency.awaitables import Reply
     from blumfeld.env.threads import Threads
     from blumfeld.protocol.schema import Response
 

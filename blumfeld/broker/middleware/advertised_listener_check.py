@@ -29,7 +29,8 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable
 
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.broker.dispatch import AnyResponse, Api, Dispatcher, Handler, Peer, PendingResponse, Start
+    from blumfeld.broker.dispatch import Dispatcher
+    from blumfeld.broker.request_types import AnyResponse, Api, Handler, Peer, PendingResponse, Start
     from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
     from blumfeld.protocol.messages.metadata import MetadataRequest
     from blumfeld.protocol.primitives import Buffer

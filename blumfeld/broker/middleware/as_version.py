@@ -27,8 +27,7 @@ from blumfeld.protocol.messages.update_features import UpdateFeaturesResponse
 from blumfeld.protocol.releases import ABSENT, version_limits
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Context
-    from blumfeld.broker.dispatch import Handler
+    from blumfeld.broker.request_types import Context, Handler
 
 _BROKER_CLIENT_ID: Final = re.compile(r"broker-\d+(?:-|$)")
 _REQUIRED_FEATURES: Final = {

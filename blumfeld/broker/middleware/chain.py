@@ -13,7 +13,7 @@ from enum import IntEnum, auto
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from blumfeld.broker.dispatch import Api, Handler, Start
+    from blumfeld.broker.request_types import Api, Handler, Start
     from blumfeld.protocol.keys import ApiKey
 
 

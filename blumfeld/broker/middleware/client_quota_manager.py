@@ -21,8 +21,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Generator, Mapping
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.middleware.chain import Middleware
+from blumfeld.broker.request_types import OrderedResponse
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.fetch import FetchResponse
@@ -32,7 +32,7 @@ from blumfeld.security.quotas.rates import MS, Rate, Window
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.broker.dispatch import AnyResponse, Handler
+    from blumfeld.broker.request_types import AnyResponse, Handler
     from blumfeld.config.kafka_config import Config
     from blumfeld.protocol.messages.fetch import FetchRequest
     from blumfeld.protocol.messages.produce import ProduceRequest

@@ -19,14 +19,13 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from blumfeld.broker.dispatch import Api, PendingResponse
 from blumfeld.broker.middleware.chain import Middleware
 from blumfeld.broker.middleware.observer_guard import ObserverGuard
+from blumfeld.broker.request_types import Api, PendingResponse
 from blumfeld.protocol.keys import ApiKey
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Context
-    from blumfeld.broker.dispatch import Handler, Peer, Start
+    from blumfeld.broker.request_types import Context, Handler, Peer, Start
     from blumfeld.protocol.messages.fetch import FetchRequest
     from blumfeld.protocol.primitives import Buffer
 

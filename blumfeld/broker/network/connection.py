@@ -39,18 +39,19 @@ from collections.abc import Callable
 from struct import Struct
 from typing import TYPE_CHECKING, Final, cast
 
-from blumfeld.broker.dispatch import PRODUCE_KEY, Pause, PendingResponse
+from blumfeld.broker.dispatch import PRODUCE_KEY
 from blumfeld.broker.network.large_requests import LARGE_REQUEST_BYTES
 from blumfeld.broker.network.request_cost import RequestCostPredictor
 from blumfeld.broker.network.send_buffer import SendBuffer
+from blumfeld.broker.request_types import Pause, PendingResponse
 from blumfeld.concurrency.scheduler import BURST_S, LONG, OTHERS, RECORDS
 from blumfeld.env.descriptors import duplicate_socket_descriptor
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.keys import ApiKey
 
 if TYPE_CHECKING:
-    from blumfeld.broker.dispatch import Peer
     from blumfeld.broker.network.listener import Listener
+    from blumfeld.broker.request_types import Peer
 
 _log = logging.getLogger("blumfeld.broker.connection")
 

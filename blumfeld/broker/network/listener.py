@@ -22,10 +22,11 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.dispatch import Dispatcher, Peer
+from blumfeld.broker.dispatch import Dispatcher
 from blumfeld.broker.network.connection import Connection
 from blumfeld.broker.network.connection_limits import ConnectionLimits
 from blumfeld.broker.network.rate_limited_log import RateLimitedLog
+from blumfeld.broker.request_types import Peer
 from blumfeld.concurrency.scheduler import Scheduler
 from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.env.descriptors import is_reserved_descriptor

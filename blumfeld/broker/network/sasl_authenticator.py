@@ -31,8 +31,8 @@ from blumfeld.protocol.messages.sasl_handshake import PROBE_MECHANISM, SaslHands
 from blumfeld.security.sasl.exchange import AuthenticationError, Step
 
 if TYPE_CHECKING:
-    from blumfeld.broker.dispatch import Peer
     from blumfeld.broker.network.sasl_listener import SaslListener
+    from blumfeld.broker.request_types import Peer
     from blumfeld.protocol.messages.header import RequestHeader
     from blumfeld.protocol.primitives import Buffer
     from blumfeld.protocol.schema import Request, Response

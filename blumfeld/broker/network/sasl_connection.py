@@ -15,19 +15,19 @@ import asyncio
 from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Final, cast
 
-from blumfeld.broker.dispatch import PendingResponse
 from blumfeld.broker.network.connection import SIZE_BYTES, Connection
 from blumfeld.broker.network.sasl_authenticator import SaslAuthenticator
 from blumfeld.broker.network.sasl_listener import LARGE_BYTES
+from blumfeld.broker.request_types import PendingResponse
 from blumfeld.concurrency.scheduler import OTHERS
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.keys import ApiKey
 
 if TYPE_CHECKING:
-    from blumfeld.broker.dispatch import AnyResponse
     from blumfeld.broker.network.listener import Listener
     from blumfeld.broker.network.sasl_authenticator import Session
     from blumfeld.broker.network.sasl_listener import SaslListener
+    from blumfeld.broker.request_types import AnyResponse
     from blumfeld.protocol.primitives import Buffer
 
 MIN_REAUTH_INTERVAL_S: Final = 1.0

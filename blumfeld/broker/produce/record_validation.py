@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from blumfeld.broker.context import OrderedResponse
+from blumfeld.broker.request_types import OrderedResponse
 from blumfeld.kernel import IS_COMPILED
 from blumfeld.protocol.batch import CODEC_AT, CODEC_MASK, CorruptBatch, RecordBatch
 from blumfeld.storage.errors import WouldBlock

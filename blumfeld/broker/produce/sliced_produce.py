@@ -13,7 +13,7 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from copy import copy
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.context import OrderedResponse
+from blumfeld.broker.request_types import OrderedResponse
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.protocol.errors import ProtocolError

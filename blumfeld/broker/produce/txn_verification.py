@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from struct import Struct
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.context import OrderedResponse
+from blumfeld.broker.request_types import OrderedResponse
 from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.protocol.batch import CODEC_AT, HEADER_SIZE, MAGIC, MAGIC_AT, PRODUCER_ID_AT, TRANSACTIONAL_FLAG
 from blumfeld.protocol.errors import ErrorCode

@@ -17,8 +17,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, cast
 
-from blumfeld.broker.context import Context
-from blumfeld.broker.dispatch import Peer
+from blumfeld.broker.request_types import Context, Peer
 from blumfeld.broker.share.dead_letter_batch import BATCH_BYTES, Originals, Source, build_dead_letter_batch
 from blumfeld.broker.share.limits import is_true
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable

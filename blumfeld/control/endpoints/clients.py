@@ -13,7 +13,7 @@ from blumfeld.control.injection.request_log import ClientIdentity, RequestLog
 if TYPE_CHECKING:
     from collections.abc import Awaitable
 
-    from blumfeld.broker.dispatch import Peer
+    from blumfeld.broker.request_types import Peer
     from blumfeld.control.node import Node
 
 MAX_CONNECTIONS: Final = 500

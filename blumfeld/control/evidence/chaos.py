@@ -17,8 +17,8 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.metadata.published_image import wait_for_metadata
+from blumfeld.broker.request_types import OrderedResponse
 from blumfeld.client.admin.leaders import Leaders
 from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.control.endpoints.waiting import cluster_client
@@ -37,7 +37,7 @@ from blumfeld.protocol.schema import Response
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.broker.dispatch import Handler
+    from blumfeld.broker.request_types import Handler
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.control.node import Node
 

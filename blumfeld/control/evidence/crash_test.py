@@ -27,7 +27,7 @@ from blumfeld.protocol.records import read_records
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.broker.dispatch import Handler
+    from blumfeld.broker.request_types import Handler
     from blumfeld.control.node import Node
 
 MAX_FETCH_WAIT_MS: Final = 100

@@ -27,9 +27,9 @@ from itertools import count, islice
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypedDict, TypeVar, cast
 from zlib import crc32
 
-from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.middleware.chain import Layer, Middleware
 from blumfeld.broker.middleware.observer_guard import ObserverGuard
+from blumfeld.broker.request_types import OrderedResponse
 from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.control.evidence.events import (
     NO_RESPONSE,
@@ -67,7 +67,7 @@ from blumfeld.storage.segment.file_slice import FileSlice
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.broker.dispatch import Handler
+    from blumfeld.broker.request_types import Handler
     from blumfeld.control.node import Node
     from blumfeld.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
     from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse

@@ -20,8 +20,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeAlias, TypeVar
 
-from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.fetch.fetch_session_cache import FIRST_EPOCH
+from blumfeld.broker.request_types import OrderedResponse
 from blumfeld.control.injection.connection_activity import FetchPosition
 from blumfeld.control.injection.fault import is_internal_client
 from blumfeld.protocol.keys import ApiKey
@@ -29,8 +29,8 @@ from blumfeld.protocol.messages.list_offsets import LATEST
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.broker.dispatch import ClientInformation
     from blumfeld.broker.middleware.observer_guard import ObserverGuard
+    from blumfeld.broker.request_types import ClientInformation
     from blumfeld.control.injection.connection_activity import ConnectionActivity
 
 K = TypeVar("K")

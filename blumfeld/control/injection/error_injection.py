@@ -35,7 +35,7 @@ from blumfeld.protocol.schema import Response, Struct
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.broker.dispatch import AnyResponse, Handler
+    from blumfeld.broker.request_types import AnyResponse, Handler
     from blumfeld.control.injection.fault import Fault, PartitionRef
     from blumfeld.protocol.schema import Request
 

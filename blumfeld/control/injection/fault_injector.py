@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Any, Protocol, cast
 from weakref import WeakSet
 
 from blumfeld.broker.api.fetch import FetchOperation
-from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.middleware.chain import Layer, Middleware
 from blumfeld.broker.middleware.client_quota_manager import with_throttle_time
+from blumfeld.broker.request_types import OrderedResponse
 from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.control.injection.error_injection import affected_partitions, inject_error
 from blumfeld.control.injection.fault import REPLY, REQUEST
@@ -27,7 +27,7 @@ from blumfeld.protocol.keys import ApiKey
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.broker.dispatch import AnyResponse, Handler
+    from blumfeld.broker.request_types import AnyResponse, Handler
     from blumfeld.control.injection.fault import Fault
     from blumfeld.control.injection.request_log import RequestLog
     from blumfeld.control.node import Node

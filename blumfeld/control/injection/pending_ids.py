@@ -18,7 +18,7 @@ from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.broker.dispatch import Handler
+    from blumfeld.broker.request_types import Handler
     from blumfeld.coordinator.group.group_metadata_manager import GroupMachine
     from blumfeld.coordinator.runtime.decision import Decision
     from blumfeld.protocol.messages.join_group import JoinGroupRequest

@@ -28,7 +28,7 @@ from blumfeld.protocol.messages.fetch import FetchResponse
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.broker.dispatch import Handler
+    from blumfeld.broker.request_types import Handler
     from blumfeld.control.node import Node
     from blumfeld.coordinator.group.member import Member
 

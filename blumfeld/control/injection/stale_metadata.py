@@ -17,7 +17,7 @@ from blumfeld.protocol.errors import ProtocolError
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.broker.dispatch import Handler
+    from blumfeld.broker.request_types import Handler
     from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
     from blumfeld.protocol.messages.metadata import MetadataRequest
 

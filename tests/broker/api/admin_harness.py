@@ -10,9 +10,9 @@ from collections.abc import Callable, Mapping
 from typing import Any, Self, cast
 
 from blumfeld.broker.context import Broker, Context
-from blumfeld.broker.dispatch import Peer
 from blumfeld.broker.metadata.published_image import publish
 from blumfeld.broker.metadata.recently_fenced import RecentlyFenced
+from blumfeld.broker.request_types import Peer
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.cluster.metadata.cluster import ClusterImage
 from blumfeld.cluster.metadata.delta import difference

@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 
 from blumfeld.broker.api.fetch import fetch
-from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.middleware.chain import Layer
 from blumfeld.broker.middleware.client_quota_manager import (
     CONSUMED,
@@ -21,6 +20,7 @@ from blumfeld.broker.middleware.client_quota_manager import (
 )
 from blumfeld.broker.network.connection_limits import ConnectionLimits
 from blumfeld.broker.network.connection_rates import ConnectionRates
+from blumfeld.broker.request_types import OrderedResponse
 from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.keys import ApiKey

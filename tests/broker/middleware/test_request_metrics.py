@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from blumfeld.broker.dispatch import Peer
 from blumfeld.broker.middleware.chain import Layer
 from blumfeld.broker.middleware.request_metrics import RequestMetrics, RequestStats
+from blumfeld.broker.request_types import Peer
 from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest

@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 
-from blumfeld.broker.context import OrderedResponse
 from blumfeld.broker.middleware.chain import Layer, Middleware
 from blumfeld.broker.network import heartbeat_poller, listener
 from blumfeld.broker.network.connection import HALF_CLOSED, MANY_REQUESTS, Connection
 from blumfeld.broker.network.request_budget import RequestBudget
+from blumfeld.broker.request_types import OrderedResponse
 from blumfeld.concurrency.scheduler import LONG, OTHERS, RECORDS
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.api_versions import ApiVersionsResponse

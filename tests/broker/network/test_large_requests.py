@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from blumfeld.broker.dispatch import Peer, PendingResponse
 from blumfeld.broker.network import connection as connection_module
 from blumfeld.broker.network.large_requests import is_slow_to_decode
+from blumfeld.broker.request_types import Peer, PendingResponse
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.produce import ProduceRequest
 from tests.broker.listener_harness import ListenerHarness, correlation_ids, framed, is_closed, list_groups, produce

@@ -17,12 +17,13 @@ import pytest
 from blumfeld.broker.api.api_versions import build_api_versions_response
 from blumfeld.broker.api.sasl_authenticate import sasl_authenticate
 from blumfeld.broker.api.sasl_handshake import sasl_handshake
-from blumfeld.broker.dispatch import Api, Dispatcher
+from blumfeld.broker.dispatch import Dispatcher
 from blumfeld.broker.middleware.chain import Layer, Middleware
 from blumfeld.broker.network import sasl_listener as shared
 from blumfeld.broker.network.listener import Listener
 from blumfeld.broker.network.sasl_connection import SaslConnection
 from blumfeld.broker.network.sasl_listener import SaslListener
+from blumfeld.broker.request_types import Api
 from blumfeld.cluster.metadata.security import SecurityImage
 from blumfeld.config.kafka_config import load
 from blumfeld.config.listeners import Endpoint

@@ -10,7 +10,7 @@ from typing import Any, cast
 import pytest
 
 from blumfeld.broker.api.produce import produce
-from blumfeld.broker.context import OrderedResponse
+from blumfeld.broker.request_types import OrderedResponse
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse

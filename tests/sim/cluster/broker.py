@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any, cast
 
 from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.context import Broker, Context
-from blumfeld.broker.dispatch import Peer
 from blumfeld.broker.fetch.fetch_session_cache import FetchSessionCache
 from blumfeld.broker.metadata.recently_fenced import RecentlyFenced
+from blumfeld.broker.request_types import Peer
 from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
 from blumfeld.cluster.log_ends import LOG_ENDS_TAG
 from blumfeld.cluster.membership.broker_lifecycle import UNKNOWN_REGISTRATION_ERRORS

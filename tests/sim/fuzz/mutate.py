@@ -10,7 +10,7 @@ import struct
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
-from blumfeld.broker.dispatch import Api
+from blumfeld.broker.request_types import Api
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.frame import decode_request_header
 from blumfeld.protocol.keys import request_class

@@ -23,7 +23,7 @@ from typing import Any
 
 from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.controller_apis import controller_table
-from blumfeld.broker.dispatch import Api
+from blumfeld.broker.request_types import Api
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.frame import decode_request_header, decode_response, encode_request
 from blumfeld.protocol.keys import ApiKey, request_class

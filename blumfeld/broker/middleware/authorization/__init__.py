@@ -21,8 +21,7 @@ from blumfeld.broker.middleware.chain import Middleware
 from blumfeld.protocol.keys import ApiKey
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Context
-    from blumfeld.broker.dispatch import Handler
+    from blumfeld.broker.request_types import Context, Handler
     from blumfeld.security.authorizer import Authorizer
 
 Guard: TypeAlias = Callable[[AuthorizedRequest[Any]], Any]

@@ -40,7 +40,7 @@ from blumfeld.security.acls import CLUSTER_NAME, Operation, ResourceType
 from blumfeld.security.principal import ANONYMOUS
 
 if TYPE_CHECKING:
-    from blumfeld.broker.dispatch import Handler
+    from blumfeld.broker.request_types import Handler
     from blumfeld.cluster.controller.context import ControllerContext
     from blumfeld.cluster.controller.quorum_controller import QuorumController
     from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest

@@ -7,10 +7,9 @@ from typing import Any, cast
 
 import pytest
 
-from blumfeld.broker.context import Context
-from blumfeld.broker.dispatch import Peer
 from blumfeld.broker.middleware.authorization import with_guard
 from blumfeld.broker.middleware.authorization.authorized_request import merge_in_order, split_authorized
+from blumfeld.broker.request_types import Context, Peer
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.security.authorizer import Authorizer
 
