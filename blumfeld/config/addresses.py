@@ -15,6 +15,7 @@ from typing import NamedTuple
 from blumfeld.config.kafka_config import IMAGE, PLAN, Config, Layer
 from blumfeld.config.listeners import (
     Endpoint,
+    format_address,
     is_loopback,
     parse_bootstrap,
     parse_listeners,
@@ -37,7 +38,7 @@ class _Address(NamedTuple):
     port: int
 
     def __str__(self) -> str:
-        return f"{self.name}://{f'[{self.host}]' if ':' in self.host else self.host}:{self.port}"
+        return f"{self.name}://{format_address(self.host, self.port)}"
 
 
 def derive_addresses(config: Config, port: int | None = None) -> Config:
@@ -198,7 +199,7 @@ def shift_metrics(config: Config, by: int) -> Config:
     if not by or address is None or not address[1]:
         return config
     host, port = address
-    text = f"{f'[{host}]' if ':' in host else host}:{port + by}"
+    text = format_address(host, port + by)
     return config.with_layer(Layer(config.origin(_METRICS), {_METRICS: text}))
 
 

@@ -9,10 +9,12 @@ Invariants:
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.config.kafka_config import Config
 from blumfeld.config.values import ConfigError
+
+if TYPE_CHECKING:
+    from blumfeld.config.kafka_config import Config
 
 SECURITY_PROTOCOLS = {"PLAINTEXT": 0, "SSL": 1, "SASL_PLAINTEXT": 2, "SASL_SSL": 3}
 _ADDRESS = "NAME://host:port, separated by commas"
@@ -34,8 +36,7 @@ class Endpoint(NamedTuple):
         return SECURITY_PROTOCOLS[self.security_protocol]
 
     def __str__(self) -> str:
-        host = f"[{self.host}]" if ":" in self.host else self.host
-        return f"{self.name}://{host}:{self.port}"
+        return f"{self.name}://{format_address(self.host, self.port)}"
 
 
 class Voter(NamedTuple):
@@ -156,6 +157,16 @@ def _endpoints(config: Config, name: str, protocols: dict[str, str]) -> list[End
             )
         endpoints.append(Endpoint(listener, host, port, protocols[listener]))
     return endpoints
+
+
+def format_host(host: str) -> str:
+    """Return a host as it appears before a port: an IPv6 address is in brackets."""
+    return f"[{host}]" if ":" in host else host
+
+
+def format_address(host: str, port: int) -> str:
+    """Return `host:port`, or `[host]:port` for an IPv6 address."""
+    return f"{format_host(host)}:{port}"
 
 
 def split_address(text: str) -> tuple[str, int | None]:

@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.config.listeners import parse_listeners
+from blumfeld.config.listeners import format_host, parse_listeners
 from blumfeld.config.values import ConfigError
 from blumfeld.env.disk import DiskBusy, RealDisk, make_durable_directories
 from blumfeld.env.entropy import SystemEntropy
@@ -332,7 +332,7 @@ class Plan:
         """Return the default broker properties of one node, as derived from the cluster's layout."""
         node = self.node(node_id)
         factor = str(min(3, len(self.nodes)))
-        host = f"[{node.host}]" if ":" in node.host else node.host
+        host = format_host(node.host)
         # A quorum of one needs no controller listener, because no other node connects to it.
         controller = f",CONTROLLER://{LOOPBACK}:{node.controller_port}" if len(self.nodes) > 1 else ""
         properties: dict[str, str | list[str]] = {

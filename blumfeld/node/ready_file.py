@@ -28,6 +28,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
+from blumfeld.config.listeners import format_address
 from blumfeld.env.platform import system
 from blumfeld.node.private_files import write_atomically, write_privately
 
@@ -59,7 +60,7 @@ class ReadyBroker:
     @property
     def address(self) -> str:
         """The node's address as `host:port`."""
-        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+        return format_address(self.host, self.port)
 
 
 @dataclass(frozen=True, slots=True)

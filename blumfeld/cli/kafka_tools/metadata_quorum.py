@@ -10,6 +10,7 @@ from blumfeld.cli.commands.quorum import describe_quorum
 from blumfeld.cli.kafka_tools.common import ToolParser, connect, run_with_client, with_hosts
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import RequestFailed, check
+from blumfeld.config.listeners import format_address
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumResponse
@@ -57,15 +58,11 @@ async def _describe(cluster: ClusterClient, options: Namespace) -> tuple[str, De
     leader = next((node for node in nodes.brokers if node.broker_id == nodes.controller_id), None)
     if leader is None:
         raise RequestFailed(ErrorCode.NOT_CONTROLLER, "describing the quorum", "there is no active controller")
-    active = connect(options, servers=_address(leader.host, leader.port))
+    active = connect(options, servers=format_address(leader.host, leader.port))
     try:
         return nodes.cluster_id, await describe_quorum(active)
     finally:
         await active.close()
-
-
-def _address(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def _leader(quorum: DescribeQuorumResponse.Topic.Partition) -> DescribeQuorumResponse.Topic.Partition.ReplicaState:
@@ -84,7 +81,7 @@ def _print_status(cluster_id: str, response: DescribeQuorumResponse) -> None:
     slowest = min((leader, *quorum.current_voters), key=lambda voter: voter.log_end_offset)
     caught_up = leader.last_caught_up_timestamp, slowest.last_caught_up_timestamp
     endpoints = {
-        node.node_id: [f"{end.name}://{_address(end.host, end.port)}" for end in node.listeners]
+        node.node_id: [f"{end.name}://{format_address(end.host, end.port)}" for end in node.listeners]
         for node in response.nodes
     }
 

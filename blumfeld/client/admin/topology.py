@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.client.errors import RequestFailed, check, no_such_partition
+from blumfeld.config.listeners import format_address
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest
 from blumfeld.protocol.messages.unregister_broker import UnregisterBrokerRequest
@@ -39,7 +40,7 @@ class Broker(NamedTuple):
 
     @property
     def address(self) -> str:
-        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+        return format_address(self.host, self.port)
 
 
 class PartitionState(NamedTuple):

@@ -18,6 +18,7 @@ from blumfeld.client.errors import ClientError, RequestFailed
 from blumfeld.client.groups import Groups
 from blumfeld.client.waiting import Observation, Progress
 from blumfeld.client.waiting import assigned as is_assigned
+from blumfeld.config.listeners import format_address
 from blumfeld.control.client_activity import parse_connection
 from blumfeld.control.endpoints.fetching import list_fetching, track
 from blumfeld.control.endpoints.records import removed_offsets
@@ -106,7 +107,7 @@ async def cluster_client(node: Node, timeout_s: float) -> AsyncIterator[ClusterC
             "inter-broker credentials. Query the cluster with an authenticated Kafka client instead"
         ) from error
     end = node.member.image.cluster.brokers[node.member.node_id].listeners[listener]
-    address = f"[{end.host}]:{end.port}" if ":" in end.host else f"{end.host}:{end.port}"
+    address = format_address(end.host, end.port)
     try:
         cluster = ClusterClient(
             Env.real(),  # unaffected by injected clock and link faults

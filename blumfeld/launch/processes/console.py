@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.config.listeners import format_address
 from blumfeld.env.platform import system
 from blumfeld.env.port_overlap import check_no_overlap
 from blumfeld.launch.processes.http_server import ServerProcess, parse_address
@@ -63,7 +64,7 @@ def url_of(server_socket: socket.socket) -> str:
     host, port = server_socket.getsockname()[:2]
     if host in ("0.0.0.0", "::"):  # noqa: S104  compared, not bound
         host = HOST
-    return f"http://{f'[{host}]' if ':' in host else host}:{port}"
+    return f"http://{format_address(host, port)}"
 
 
 class ConsoleProcess(ServerProcess):

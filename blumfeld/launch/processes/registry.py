@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.config.kafka_config import Config, Layer
+from blumfeld.config.listeners import format_address
 from blumfeld.config.variables import variable_of
 from blumfeld.env.unpatched import real_time, sleep
 from blumfeld.launch.processes.console import open_socket, url_of
@@ -103,7 +104,7 @@ class RegistryProcess(ServerProcess):
         if config.is_given(URL_PROPERTY):
             return config
         host, port = self._socket.getsockname()[:2]
-        url = f"{self.url.partition(':')[0]}://{f'[{host}]' if ':' in host else host}:{port}"
+        url = f"{self.url.partition(':')[0]}://{format_address(host, port)}"
         os.environ[variable_of(URL_PROPERTY)] = url
         return config.with_layer(Layer("--registry", {URL_PROPERTY: url}))
 

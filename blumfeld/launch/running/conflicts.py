@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Callable, Sequence
 
-from blumfeld.config.listeners import is_wildcard_address
+from blumfeld.config.listeners import format_host, is_wildcard_address
 from blumfeld.env.printable import quote
 from blumfeld.launch.running.records import IS_SUPPORTED, Address, Record
 from blumfeld.node.errors import StartError, explain_bind_error, port_owner
@@ -72,4 +72,4 @@ def advise_finding_owner(address: Address) -> str:
 def format_address(address: Address) -> str:
     """Return `host:port` for a client on this machine."""
     host, port = address
-    return f"{LOOPBACK if is_wildcard_address(host) else f'[{host}]' if ':' in host else host}:{port}"
+    return f"{LOOPBACK if is_wildcard_address(host) else format_host(host)}:{port}"

@@ -14,7 +14,7 @@ from itertools import count
 from typing import Final
 
 from blumfeld.config.kafka_config import IMAGE, PLAN, Config, Layer
-from blumfeld.config.listeners import Endpoint, Listeners, is_wildcard_address, parse_listeners
+from blumfeld.config.listeners import Endpoint, Listeners, format_host, is_wildcard_address, parse_listeners
 from blumfeld.config.options import LISTENER_PREFIX
 from blumfeld.config.unsupported import user_setting
 from blumfeld.config.values import ConfigError
@@ -109,7 +109,7 @@ def _reachable_host(listeners: Listeners, peer: Endpoint) -> str:
     """Return the host of the inter-broker listener `peer`, or a placeholder if the configuration names none."""
     hosts = (peer.host, listeners.advertised.get(peer.name, peer).host)
     host = next((host for host in hosts if not is_wildcard_address(host)), "HOST")
-    return f"[{host}]" if ":" in host else host
+    return format_host(host)
 
 
 def _new_controller(config: Config, listeners: Listeners, peer: Endpoint) -> Endpoint:

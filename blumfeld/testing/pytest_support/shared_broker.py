@@ -20,6 +20,7 @@ from urllib.parse import quote
 
 import pytest
 
+from blumfeld.config.listeners import format_host
 from blumfeld.testing.pytest_support import broker_options, marks, options, short_names
 from blumfeld.testing.pytest_support.summary import SummarySection
 
@@ -126,7 +127,7 @@ class SharedBroker:
         host, port = parse_servers(servers)[0]
         values = {
             broker_options.SERVERS: servers,
-            "host": f"[{host}]" if ":" in host else host,
+            "host": format_host(host),
             "port": str(port),
             broker_options.REGISTRY: registry,
         }
