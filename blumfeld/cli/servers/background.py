@@ -22,6 +22,7 @@ from blumfeld.launch.running.records import IS_SUPPORTED
 from blumfeld.launch.running.start_command import format_assignments, format_command
 
 if TYPE_CHECKING:
+    from blumfeld.cli.servers.up_options import UpOptions
     from blumfeld.launch.running.recorder import Recorder
     from blumfeld.launch.running.records import Record
     from blumfeld.launch.services import Services
@@ -40,10 +41,9 @@ def run_detached(arguments: Sequence[str], ready_file: str | None) -> int:
         return start_detached(arguments, ready_file, click.echo)
 
 
-def with_start(record: Record, request: StartOptions, resolved: Resolved, registry_at: str | None) -> Record:
-    """Return `record` with what repeats this start. `registry_at` is the value of `--registry`, or a seed's default."""
-    given = {**click.get_current_context().params, "registry_at": registry_at}
-    start = describe_repetition(request, resolved, given, os.environ)
+def with_start(record: Record, request: StartOptions, resolved: Resolved, options: UpOptions) -> Record:
+    """Return `record` with what repeats this start. `options` include the registry that a seed needs."""
+    start = describe_repetition(request, resolved, options, os.environ)
     is_complete = not start.unrecorded and not start.unrecorded_for_services
     command = format_command(start) if is_complete and record.data is None else None
     return record._replace(start=start, start_command=command, has_served=False)

@@ -11,7 +11,7 @@ import os
 import re
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from blumfeld.config import variables
 from blumfeld.config.kafka_config import Config, is_implicit_origin, parse_settings
@@ -23,6 +23,7 @@ from blumfeld.launch.running.records import Start
 from blumfeld.launch.settings.saved_settings import CONTROL_PORT
 
 if TYPE_CHECKING:
+    from blumfeld.cli.servers.up_options import UpOptions
     from blumfeld.launch.settings.planning import StartOptions
     from blumfeld.launch.settings.resolution import Resolved
 
@@ -47,7 +48,7 @@ _URL_WITH_SECRET: Final = r"(?s)://.*[@?]"  # noqa: S105  a pattern for user inf
 
 
 def describe_repetition(
-    request: StartOptions, resolved: Resolved, given: Mapping[str, Any], environment: Mapping[str, str]
+    request: StartOptions, resolved: Resolved, given: UpOptions, environment: Mapping[str, str]
 ) -> Start:
     """Return what a later command needs to repeat this start. `given` holds the parameters of `up`."""
     config = resolved.config
@@ -55,18 +56,18 @@ def describe_repetition(
     names = sorted(environment.keys() - {*recorded, *_NOT_REPEATED})
     unrecorded = [name for name in names if name.startswith(_BROKER_PREFIXES)]
     control_port = None
-    if CONTROL_PORT in parse_settings(given["settings"]) and given["control_port"] is None:
+    if CONTROL_PORT in parse_settings(given.settings) and given.control_port is None:
         unrecorded.append(f"--set {CONTROL_PORT}")
     elif config.int(CONTROL_PORT) >= 0 and config.origin(CONTROL_PORT) != "environment":
         control_port = config.int(CONTROL_PORT)  # a saved profile or properties file does not open it again
 
-    services = ["--restart"] if given["restart"] else []
+    services = ["--restart"] if given.restart else []
     prefixes: list[str] = []
-    if given["registry_at"] is not None:
-        services += filter(None, ("--registry", given["registry_at"]))
+    if given.registry_at is not None:
+        services += filter(None, ("--registry", given.registry_at))
         prefixes += _REGISTRY_PREFIXES
-    if given["console_at"] is not None:
-        services += filter(None, ("--console", given["console_at"]))
+    if given.console_at is not None:
+        services += filter(None, ("--console", given.console_at))
         prefixes.append(_CONSOLE_PREFIX)
     for_services = [name for name in names if name.startswith(tuple(prefixes))]
 
@@ -75,9 +76,9 @@ def describe_repetition(
     if _has_relative_path(config) or any(map(_is_relative_file, other_values)):
         with suppress(OSError):  # the working directory was removed
             directory = os.getcwd()
-    options = _select_data(request, resolved, given["node"])
+    options = _select_data(request, resolved, given.node)
     if options is not None:
-        options += [*_port_options(request, resolved, given["node"]), *services]
+        options += [*_port_options(request, resolved, given.node), *services]
     return Start(
         options=options,
         variables=recorded,
@@ -85,7 +86,7 @@ def describe_repetition(
         unrecorded_for_services=for_services,
         directory=directory,
         control_port=control_port,
-        ready_file=given["ready_file"] and os.path.abspath(given["ready_file"]),
+        ready_file=given.ready_file and os.path.abspath(given.ready_file),
     )
 
 

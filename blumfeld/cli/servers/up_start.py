@@ -31,11 +31,7 @@ if TYPE_CHECKING:
 
 def start(options: UpOptions) -> NoReturn:
     """Run the nodes and services that `options` describe until they stop, and exit with their exit code."""
-    if options.detached_log is not None:
-        from blumfeld.launch.running.records import READY_SUFFIX
-
-        options = options._replace(ready_file=options.ready_file or f"{options.detached_log}{READY_SUFFIX}")
-    elif options.own_foreground:
+    if options.own_foreground and options.detached_log is None:
         from blumfeld.cli.servers import terminal
 
         click.get_current_context().with_resource(terminal.own_foreground())
@@ -57,6 +53,10 @@ def start(options: UpOptions) -> NoReturn:
             resolved, services = background.keep_recorded(recorder, replaced, resolved, services)
             if options.detached_log is not None:
                 resolved, services = background.go_to_background(options.detached_log, recorder, resolved, services)
+        if options.detached_log is not None:  # after the claim, whose record names only the user's own ready file
+            from blumfeld.launch.running.records import READY_SUFFIX
+
+            options = options._replace(ready_file=options.ready_file or f"{options.detached_log}{READY_SUFFIX}")
         if options.ready_file is not None and os.path.isfile(options.ready_file):
             from blumfeld.cli.servers.earlier_ready_file import set_aside
 
@@ -104,7 +104,7 @@ def _claim(
         from blumfeld.cli.servers import background
 
         replaced = background.take_over(record)
-        record = background.with_start(record, request, resolved, options.registry_at)
+        record = background.with_start(record, request, resolved, options)
         recorder = click.get_current_context().with_resource(Recorder(record))
     if security is not None:
         from blumfeld.cli.servers.up_security import register_ports
