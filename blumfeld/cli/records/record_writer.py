@@ -163,6 +163,7 @@ class RecordWriter:
         A command that follows a quiet topic may never make the write that would show this.
         """
         loop = asyncio.get_running_loop()
+        timer: asyncio.TimerHandle
 
         def check(waiting: asyncio.Timeout) -> None:
             nonlocal timer
