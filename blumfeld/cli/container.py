@@ -12,8 +12,7 @@ import sys
 from collections.abc import Mapping, MutableMapping, Sequence
 from contextlib import ExitStack
 
-from blumfeld.cli.common.closed_pipes import ignoring_closed_pipe
-from blumfeld.cli.common.exits import ending_process
+from blumfeld.cli.common.exits import ending_process, ignoring_closed_pipe
 from blumfeld.config.variables import READY_MESSAGE
 from blumfeld.env.printable import escape_terminal_output
 from blumfeld.launch.healthcheck import READY_FILE, REGISTRY_SUFFIX

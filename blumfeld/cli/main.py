@@ -15,8 +15,7 @@ from typing import cast
 import click
 
 import blumfeld
-from blumfeld.cli.common.closed_pipes import ignoring_closed_pipe
-from blumfeld.cli.common.exits import ending_process
+from blumfeld.cli.common.exits import ending_process, ignoring_closed_pipe
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
 from blumfeld.env.printable import escape_terminal_output
 from blumfeld.kernel import FORM, REQUEST_PATH_FORM
