@@ -10,7 +10,6 @@ from typing import Final
 from blumfeld.config.durations import duration, refuse_ambiguous_unit
 from blumfeld.env.times import iso_utc, parse_exactly, parse_timestamp_ms
 
-_AGO: Final = r"(\d{1,6}) ?(s|sec|min|m|h|hours?|d|days?)(?: ago)?"
 _COMPACT_DATES: Final = ("%Y%m%d", "%Y%m%d%H%M", "%Y%m%d%H%M%S", "%d%m%Y%H%M%S", "%m%d%Y%H%M%S")
 _FINER_UNITS: Final = {"microseconds": 1000, "nanoseconds": 1_000_000}
 _PLAUSIBLE_MS: Final = range(631_152_000_000, 4_102_444_800_000)
@@ -54,9 +53,8 @@ def parse_time(text: str, now_ms: int) -> int:
         if len(text) < 16:
             return int(text)
     refuse_ambiguous_unit(text)
-    ago = re.fullmatch(_AGO, text.lower())
     with suppress(ValueError):
-        return max(now_ms - duration(ago[1] + ago[2][0] if ago else text), 0)
+        return max(now_ms - duration(re.sub("(?i) ago$", "", text)), 0)
     with suppress(ValueError, OverflowError):
         return parse_timestamp_ms(text)
     raise ValueError(f"Invalid time {text!r}: use a format such as 15 min, 2 h, 3 days or 2026-12-24 18:00")

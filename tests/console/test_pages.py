@@ -264,3 +264,13 @@ async def test_deleting_or_emptying_an_essential_topic_shows_what_depends_on_it(
     for action in "delete", "purge":
         assert "offsets of all consumer groups" in (await surfer.get(f"/topics/__consumer_offsets/{action}")).main
         assert " holds " not in (await surfer.get(f"/topics/{name}/{action}")).main
+
+
+async def test_config_forms_accept_units(surfer: Surfer) -> None:
+    name = unique_name("units")
+    await surfer.send(await surfer.get("/new-topic"), "Create", name=name, configs="retention.ms=1.5h")
+    form = await surfer.get(f"/config?of=topic&id={name}&name=retention.ms")
+    assert "5400000" in form.main
+    assert "months or minutes" in (await surfer.send(form, "Set", value="6M")).main
+    changed = await surfer.send(form, "Set", value="2 days")
+    assert changed.rows()[0]["value"] == "172800000  = 2 days"

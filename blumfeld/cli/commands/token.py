@@ -9,20 +9,23 @@ import click
 from click.core import ParameterSource
 
 from blumfeld.cli.common.session import bootstrap_option
+from blumfeld.config.durations import UNIT_MS, exact_duration
 
-_UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86_400}
+_MAX_LIFETIME_DAYS = 1_000_000_000
+"""This keeps the expiry time within the 64 bits of a timestamp."""
 
 
 def _parse_seconds(context: click.Context, parameter: click.Parameter, text: str) -> float:
-    found = re.fullmatch(r"(\d{1,9}(?:\.\d+)?)(ms|s|m|h|d)", text.strip())
-    if found is None:
-        if ambiguous := re.fullmatch(r"(\d+)(M?)", text.strip()):
-            number, readings = ambiguous[1], "minutes or months" if ambiguous[2] else "seconds or another unit"
-            raise click.BadParameter(
-                f"{text!r} can mean {readings}. Use a duration such as {number}s, {number}m or 30d"
-            )
-        raise click.BadParameter(f"{text!r} is not a duration such as 5s, 10m or 1h")
-    return float(found[1]) * _UNITS[found[2]]
+    if ambiguous := re.fullmatch(r"(\d+)(M?)", text.strip()):
+        number, readings = ambiguous[1], "minutes or months" if ambiguous[2] else "seconds or another unit"
+        raise click.BadParameter(f"{text!r} can mean {readings}. Use a duration such as {number}s, {number}m or 30d")
+    try:
+        lifetime_ms = exact_duration(text)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from error
+    if lifetime_ms > _MAX_LIFETIME_DAYS * UNIT_MS["d"]:
+        raise click.BadParameter(f"{text!r} is too long. Use at most {_MAX_LIFETIME_DAYS}d")
+    return float(lifetime_ms / 1000)
 
 
 def _find_security_directory(port: int) -> str | None:

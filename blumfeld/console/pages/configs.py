@@ -10,6 +10,7 @@ from starlette.responses import Response
 
 from blumfeld.client.admin.configs import EVERY_BROKER, ConfigEntry, ConfigResourceType, Configs, ConfigSource
 from blumfeld.config.tables.replication import THROTTLE_RATES
+from blumfeld.config.units import to_plain_number
 from blumfeld.console import texts
 from blumfeld.console.page import Page
 from blumfeld.console.tables import Column, Table
@@ -96,7 +97,7 @@ async def config(visit: Visit) -> Response:
 async def change(visit: Visit) -> Response:
     """Set a config, or remove its override."""
     owner, name, setting = await _requested_config(visit)
-    value = None if visit.form["reset"] else visit.form["value"].strip()
+    value = None if visit.form["reset"] else to_plain_number(setting.name, visit.form["value"].strip())
     is_for_all = bool(visit.form["for_all"])
     if is_for_all and owner is not ConfigResourceType.BROKER:
         raise ValueError("Only a broker config can be applied to all brokers.")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from starlette.responses import Response
 
+from blumfeld.config.units import to_plain_number
 from blumfeld.console import texts
 from blumfeld.console.overview import Overview, Topic
 from blumfeld.console.page import Page
@@ -80,5 +81,6 @@ async def create(visit: Visit) -> Response:
         raise ValueError("Enter a topic name.")
     partitions = form.number("partitions", least=1, default=-1)
     replicas = form.number("replicas", least=1, default=-1)
-    await visit.cluster.create_topic(name, partitions, replicas, form.pairs("configs"))
+    configs = {key: to_plain_number(key, value) for key, value in form.pairs("configs").items()}
+    await visit.cluster.create_topic(name, partitions, replicas, configs)
     return visit.redirect(url("topics", name), f"Created topic {name}.")

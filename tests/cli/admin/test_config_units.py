@@ -35,10 +35,11 @@ def test_only_times_and_sizes_are_converted(setting, value):
         ("segment.bytes=1GB", "Use 1GiB or 1000000000"),
         ("segment.bytes=10m", "Use 10MiB or 10000000"),
         ("segment.bytes=2GiB", "Use at most 2147483647"),
-        ("retention.ms=1M", "d for days, or m for minutes"),
+        ("retention.ms=1M", "30d for days, or 1m for minutes"),
         ("retention.ms=1GiB", "Use one of ms, s"),
         ("retention.bytes=7d", "Use one of B, KiB"),
         ("log.retention.hours=90m", "not a whole number of hours"),
+        ("retention.ms=PT0.0005S", "not a whole number of ms"),
         ("retention.ms=0.0005s", "not a whole number of ms"),
     ],
 )
