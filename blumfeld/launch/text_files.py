@@ -32,5 +32,6 @@ def read_text_file(path: str | os.PathLike[str]) -> str:
     with open(path, "rb") as file:
         content = file.read(MAX_FILE_BYTES + 1)
     if len(content) > MAX_FILE_BYTES:
-        raise OSError(errno.EFBIG, f"File is larger than {MAX_FILE_BYTES >> 20} MiB", os.fspath(path))
+        problem = f"File is larger than {MAX_FILE_BYTES >> 20} MiB, which is the limit. Check that it is the right file"
+        raise OSError(errno.EINVAL, problem, os.fspath(path))  # EFBIG would be explained as a full disk
     return decode(content).replace("\r\n", "\n").replace("\r", "\n")

@@ -21,7 +21,10 @@ def is_given(parameter: str) -> bool:
 def read_password(password: str | None, file: str | None, variable: str, *, no_password: bool) -> str | None:
     """Return the password from `--password`, the first line of `--password-file` or `variable`. Raises StartError."""
     if file is not None:
-        in_file = read_text_file(file).partition("\n")[0]
+        try:
+            in_file = read_text_file(file).partition("\n")[0]
+        except OSError as error:
+            raise StartError(f"Cannot read the password file {file}: {error.strerror}.") from error
         if not in_file:
             raise StartError(f"The first line of the password file {file} is empty.")
         if is_given("password") and password != in_file:
