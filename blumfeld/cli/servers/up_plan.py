@@ -82,6 +82,11 @@ def with_security(options: UpOptions, request: StartOptions, seed: Seed | None) 
 
         security = create_security(options, request, seed)
     if options.acls and not (security and security.mechanisms):
+        if seed is not None:
+            from blumfeld.launch.seed.user_advice import advise_user
+
+            advice = advise_user(options.acls, [topic.name for topic in seed.topics])
+            raise click.UsageError(f"ACLs require authentication. Add {advice.options} to use the seed's topics.")
         raise click.UsageError("ACLs require authentication. Add --user alice:secret or --oauth.")
     return request._replace(security=security)
 
