@@ -63,6 +63,8 @@ class ClusterSecurity:
     python: dict[str, str] = field(default_factory=dict)
     """Settings for kafka-python. The values are Python expressions."""
     python_code: str = ""
+    unconfirmed_users: dict[str, str] = field(default_factory=dict)
+    """The given SCRAM users and passwords, if one differs from the saved password and no broker has accepted it yet."""
 
     def __post_init__(self) -> None:
         self.files[NODES_SECRET] = (self.read_saved(NODES_SECRET) or token_urlsafe(24)).strip()

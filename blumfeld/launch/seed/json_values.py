@@ -14,6 +14,7 @@ MAX_CHARS: Final = 64 << 20
 
 Without these limits, nested YAML aliases could make a small file expand exponentially.
 """
+_CAPITALIZED_BOOLEANS: Final = {"True": True, "TRUE": True, "False": False, "FALSE": False}
 
 
 class UnquotedScalar(str):
@@ -25,8 +26,11 @@ class UnquotedScalar(str):
     __slots__ = ()
 
 
-def to_json(value: Any) -> str:
-    """Return a value as JSON text. Raises ValueError if it is too large or has no JSON form."""
+def to_json(value: Any, *, capitalized_booleans: bool = False) -> str:
+    """Return a value as JSON text. Raises ValueError if it is too large or has no JSON form.
+
+    `capitalized_booleans` also converts an unquoted `True` or `FALSE`, which a schema could define as an enum symbol.
+    """
     items = chars = 0
 
     def convert(item: Any) -> Any:
@@ -42,7 +46,11 @@ def to_json(value: Any) -> str:
             return [convert(member) for member in item]
         if isinstance(item, date | time):
             return item.isoformat()
-        return exact_json.loads(item) if isinstance(item, UnquotedScalar) else item
+        if not isinstance(item, UnquotedScalar):
+            return item
+        if item in _CAPITALIZED_BOOLEANS:
+            return _CAPITALIZED_BOOLEANS[item] if capitalized_booleans else str(item)
+        return exact_json.loads(item)
 
     try:
         return exact_json.dumps(convert(value), allow_nan=False)

@@ -22,7 +22,7 @@ MAX_DEPTH: Final = 500
 _MERGE_TAG = "tag:yaml.org,2002:merge"
 _IMPLICIT_TAGS = {"tag:yaml.org,2002:null", _MERGE_TAG}
 _JSON_TAG = "!json-scalar"
-_JSON_SCALAR = re.compile(r"(true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?)$")
+_JSON_SCALAR = re.compile(r"(true|True|TRUE|false|False|FALSE|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?)$")
 _BUILT_TAG = object()
 """The tag of a node that holds its finished value. A document cannot spell it."""
 
@@ -40,7 +40,7 @@ class _Loader(yaml.SafeLoader):  # type: ignore[misc]  # PyYAML has no type anno
     }
 
 
-_Loader.add_implicit_resolver(_JSON_TAG, _JSON_SCALAR, list("tf-0123456789"))
+_Loader.add_implicit_resolver(_JSON_TAG, _JSON_SCALAR, list("tTfF-0123456789"))
 _Loader.add_constructor(_JSON_TAG, lambda loader, node: UnquotedScalar(loader.construct_scalar(node)))
 _Loader.add_constructor(_BUILT_TAG, lambda _, node: node.value)
 

@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from blumfeld.cli.commands import clone, up
-from blumfeld.launch.seed.seed_file import Seed
+from blumfeld.launch.seed.seed_file import Seed, read_seed
 
 ACL = "ann --cluster"
 
@@ -72,3 +72,16 @@ def test_the_copy_goes_to_each_target_and_has_acls_unless_a_new_cluster_is_open(
 def test_an_option_of_up_that_cannot_apply_is_refused(run, options, message):
     result, found = run(f"source.invalid:1 {options}")
     assert (result.exit_code, message in result.stderr, found) == (2, True, {}), result.output
+
+
+@pytest.mark.parametrize("name", ["seed", "seed.json", "seed.yaml", "seed.toml", "SEED.TOML"])
+def test_a_saved_copy_is_a_seed_under_any_name(run, name):
+    run(f"source.invalid:1 --save {name}")
+    assert read_seed(name) == Seed(acls=[ACL])
+
+
+def test_a_saved_copy_above_the_limit_of_a_seed_causes_a_warning(run, monkeypatch):
+    monkeypatch.setattr("blumfeld.launch.seed.seed_file.MAX_FILE_BYTES", 10)
+    result, _ = run("source.invalid:1 --save file")
+    assert result.exit_code == 0
+    assert "--seed cannot load file" in result.stderr

@@ -60,3 +60,33 @@ def test_a_list_as_a_key_becomes_json(tmp_path):
     file.write_text("topics: {t: {records: [{key: [4, a], value: [4, a]}]}}")
     (record,) = read_seed(file).topics[0].records
     assert record.key == record.value == b'[4, "a"]'
+
+
+@pytest.mark.parametrize("word", ["True", "TRUE", "False", "FALSE"])
+def test_a_capitalized_boolean_is_converted_only_in_a_value_without_a_schema(tmp_path, word):
+    text = """
+        schemas:
+          typed-value: {schema: {type: enum, name: E, symbols: [WORD]}}
+          WORD-key: {schema: {type: string}}
+        users: {WORD: WORD}
+        topics:
+          typed: {records: [{value: &shared {WORD: WORD}}]}
+          WORD:
+            records:
+              - {key: [WORD], value: *shared, headers: {WORD: WORD}}
+              - [[WORD], "WORD", !!str WORD, yes, no, tRUE]
+              - {value: WORD}
+    """
+    (file := tmp_path / "seed.yaml").write_text(text.replace("WORD", word))
+    seed, boolean = read_seed(file), word.lower() == "true"
+    typed, plain = seed.topics
+    mapping, items, scalar = plain.records
+    assert json.loads(mapping.value) == {word: boolean}
+    assert json.loads(items.value) == [[boolean], word, word, "yes", "no", "tRUE"]
+    assert json.loads(mapping.key) == [word]
+    assert mapping.headers == ((word, word.encode()),)
+    assert scalar.value == word.encode()
+    assert json.loads(typed.records[0].value) == {word: word}
+    assert json.loads(seed.schemas[0].text)["symbols"] == [word]
+    assert plain.name == word
+    assert seed.users == {word: word}

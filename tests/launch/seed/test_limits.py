@@ -78,3 +78,11 @@ def test_each_step_of_reading_has_its_progress(tmp_path, monkeypatch):
     seed = read(tmp_path, "yaml", "topics:\n  t:\n    records:\n" + f"    - {json.dumps({'value': 1})}\n" * 5)
     assert ends == ["reading the seed (8 of 9 lines)"]
     assert seed.progress.describe() == "checking the seed's topic t (5 of 5 records)"
+
+
+@pytest.mark.parametrize(("key", "limit"), [("partitions", 2**31 - 1), ("replication_factor", 2**15 - 1)])
+def test_a_count_that_no_request_can_hold_is_refused_with_its_limit(key, limit):
+    assert getattr(read_seed({"topics": {"t": {key: limit}}}).topics[0], key) == limit
+    for count in (limit + 1, -limit - 2):
+        with pytest.raises(SeedError, match=f"topics.t.{key}: expected a number from 1 to {limit}"):
+            read_seed({"topics": {"t": {key: count}}})
