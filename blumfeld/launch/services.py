@@ -14,6 +14,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.config.variables import MOUNTED_CONFIG
+from blumfeld.node.errors import StartError
 
 if TYPE_CHECKING:
     from blumfeld.launch.processes.console import ConsoleProcess
@@ -53,12 +54,31 @@ class Services(NamedTuple):
             ready_files: The ready files of the nodes' processes, for the console.
 
         Raises:
-            StartError: If the registry does not start or the seed cannot be loaded.
+            StartError: If a given password is wrong, the registry does not start or the seed cannot be loaded.
         """
         ready = self.on_serving(ready)
         if self.security is not None:
             self.security.save_client_files(ready.bootstrap_servers)
             ready = replace(ready, clients=self.security.client_files)
+            if self.security.unconfirmed_users:
+                from blumfeld.launch.security.changed_passwords import confirm
+
+                await confirm(self.security, ready.bootstrap_servers)
+        try:
+            ready = await self._start_registry_and_seed(ready, is_stopping)
+        except StartError as error:
+            from blumfeld.launch.security.changed_passwords import explain_failure
+
+            if self.security is not None and (cause := await explain_failure(self.security, ready.bootstrap_servers)):
+                raise StartError(f"{str(error).removesuffix('.')}. {cause}") from error
+            raise
+        if self.console is not None:
+            ready = replace(ready, console=self.console.url)
+            self.console.start(ready, ready_files)
+            ready = replace(ready, inspection={})  # only the console may know the secrets
+        return ready
+
+    async def _start_registry_and_seed(self, ready: Ready, is_stopping: Callable[[], bool]) -> Ready:
         if self.registry is not None:
             from blumfeld.launch.processes.registry import POLL_S
 
@@ -71,10 +91,6 @@ class Services(NamedTuple):
 
             address = ready.bootstrap_servers or ready.controllers[0].address
             await apply_seed_at(address, self.seed, superuser_properties(self.security), self.registry)
-        if self.console is not None:
-            ready = replace(ready, console=self.console.url)
-            self.console.start(ready, ready_files)
-            ready = replace(ready, inspection={})  # only the console may know the secrets
         return ready
 
 

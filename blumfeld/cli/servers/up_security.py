@@ -44,6 +44,7 @@ def create_security(options: UpOptions, request: StartOptions, seed: Seed | None
         acls=options.acls,
         seed=seed,
         needs_superuser=options.registry_at is not None and bool(options.acls),
+        confirms_passwords=True,
     )
     os.environ.pop(PASSWORD, None)  # do not pass the password on to broker processes
     if issuer is not None:

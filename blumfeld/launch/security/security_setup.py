@@ -31,6 +31,7 @@ def set_up_security(
     acls: Sequence[str] = (),
     seed: Seed | None = None,
     needs_superuser: bool = False,
+    confirms_passwords: bool = False,
 ) -> Issuer | None:
     """Enable the requested and the previously saved security features in a cluster's security settings.
 
@@ -48,6 +49,7 @@ def set_up_security(
         seed: A parsed seed file. Its users are added, together with a superuser that loads its content.
         needs_superuser: Whether to create a superuser in a new cluster even if there is no seed. The schema registry
             connects as that user.
+        confirms_passwords: Whether the caller checks changed SCRAM passwords with a login. Otherwise they are refused.
 
     Returns the token issuer, if any, which the caller must keep running with the cluster. Raises StartError, OSError,
     and BadParameter for an invalid ACL.
@@ -64,7 +66,7 @@ def set_up_security(
         named = with_seed_users(security, users, seed.users if seed else {}, is_new=is_new)
         if is_new and (needs_superuser or seed is not None):
             named[NODES] = security.files[NODES_SECRET]
-        enable_users(security, named, mechanism, is_new=is_new)
+        enable_users(security, named, mechanism, is_new=is_new, confirms_passwords=confirms_passwords)
     if oauth or security.read_saved("issuer-key.pem"):
         from blumfeld.launch.security.token_issuer import Issuer
 

@@ -16,6 +16,7 @@ import click
 from blumfeld.config.properties import escape
 from blumfeld.launch.text_files import print_warning, read_text_file
 from blumfeld.node.errors import StartError
+from blumfeld.node.private_files import write_privately
 from blumfeld.security.sasl.jaas import format_login_module
 from blumfeld.security.sasl.plain import MODULE_CLASS, USER_PREFIX
 from blumfeld.security.sasl.scram import MIN_ITERATIONS, SCRAM_MECHANISMS
@@ -99,9 +100,17 @@ def with_seed_users(
 
 
 def enable_users(
-    security: ClusterSecurity, users: Mapping[str, str], mechanism: str | None = None, *, is_new: bool = True
+    security: ClusterSecurity,
+    users: Mapping[str, str],
+    mechanism: str | None = None,
+    *,
+    is_new: bool = True,
+    confirms_passwords: bool = False,
 ) -> None:
     """Enable SASL for `users` and the users of earlier starts. `is_new` is true if the cluster has no metadata yet.
+
+    With `confirms_passwords`, a saved SCRAM user may have another password. The caller must then call
+    `changed_passwords.confirm` when the brokers serve, and until then all files keep the saved passwords.
 
     Raises StartError if that would change the SCRAM users of an existing cluster.
     """
@@ -110,6 +119,9 @@ def enable_users(
     mechanism = mechanism or saved["mechanism"] or DEFAULT_MECHANISM
     known: dict[str, str] = {**saved["users"], **users}
     if mechanism in SCRAM_MECHANISMS:
+        if confirms_passwords and not is_new and known != saved["users"] and known.keys() == saved["users"].keys():
+            security.unconfirmed_users = dict(users)
+            users = known = saved["users"]
         is_known = (mechanism, known) == (saved["mechanism"], saved["users"])
         if not is_new and not is_known:
             existing = f" (with the users {', '.join(saved['users'])})" if saved["users"] else ""
@@ -126,6 +138,20 @@ def enable_users(
     security.files[FILE] = json.dumps({"mechanism": mechanism, "users": known})
     security.mechanisms.append(mechanism)
     _configure_clients(security, mechanism, *next(iter((users or known).items())))
+
+
+def saved_passwords(security: ClusterSecurity) -> dict[str, str]:
+    """Return the passwords that `enable_users` has kept, by user name."""
+    return dict(json.loads(security.files[FILE])["users"])
+
+
+def accept_passwords(security: ClusterSecurity) -> None:
+    """Replace the saved passwords and the clients' settings with those of the unconfirmed users. Raises OSError."""
+    users, security.unconfirmed_users = security.unconfirmed_users, {}
+    mechanism = security.mechanisms[0]
+    security.files[FILE] = json.dumps({"mechanism": mechanism, "users": saved_passwords(security) | users})
+    write_privately(security.path(FILE), security.files[FILE])
+    _configure_clients(security, mechanism, *next(iter(users.items())))
 
 
 def _scram_user(mechanism: str, name: str, password: str, salt: bytes) -> str:

@@ -1,0 +1,81 @@
+"""A start after the SCRAM password of an `up --user` user has changed."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from blumfeld.cli.commands import users
+from blumfeld.launch.security import changed_passwords
+from blumfeld.launch.security.users import enable_users
+from blumfeld.launch.seed.seed_file import superuser_properties
+from blumfeld.node.cluster_security import ClusterSecurity
+from blumfeld.node.errors import StartError
+from tests.launch.brokers import contents, failed_start_output, running
+
+SERVERS = "broker.invalid:1"
+CURRENT = {"ann": "ann-rotated", "bob": "bob-rotated"}
+
+
+@pytest.fixture
+def restart(tmp_path, monkeypatch):
+    """A function that prepares a start with the given users, in a cluster whose passwords have become `CURRENT`."""
+
+    async def is_accepted(security, servers, name, password):
+        return CURRENT[name] == password
+
+    def prepare(given, is_new=False):
+        security = ClusterSecurity(str(tmp_path))
+        enable_users(security, given, is_new=is_new, confirms_passwords=True)
+        security.save()
+        return security
+
+    monkeypatch.setattr(changed_passwords, "_is_accepted", is_accepted)
+    prepare({"ann": "ann-initial", "bob": "bob-initial"}, is_new=True)
+    return prepare
+
+
+async def test_an_accepted_password_replaces_the_saved_one(restart):
+    assert "--user ann:PASSWORD" in await changed_passwords.explain_failure(restart({}), SERVERS)
+    security = restart({"ann": "ann-rotated"})
+    assert "ann-rotated" in superuser_properties(security)["sasl.jaas.config"]
+    await changed_passwords.confirm(security, SERVERS)
+    for path in security.client_files.values():
+        assert "ann-rotated" in security.read_saved(Path(path).name)
+    assert await changed_passwords.explain_failure(restart({}), SERVERS) is None
+
+
+@pytest.mark.parametrize("given", [{"ann": "wrong"}, {"bob": "wrong"}, {"ann": "ann-rotated", "bob": "wrong"}])
+async def test_a_wrong_password_changes_no_file(restart, tmp_path, given):
+    salted = ["nodes.json"]
+    before = contents(tmp_path, exclude=salted)
+    with pytest.raises(StartError, match="refuses the given password"):
+        await changed_passwords.confirm(restart(given), SERVERS)
+    assert contents(tmp_path, exclude=salted) == before
+
+
+def test_a_new_user_is_refused_beside_a_changed_password(restart):
+    with pytest.raises(StartError, match="only in a new cluster"):
+        restart({"ann": "ann-rotated", "cyd": "new"})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [(), ("--brokers", "2", "--tls")], ids=["one broker", "two brokers with TLS"])
+def test_the_registry_starts_with_the_new_password(tmp_path, options):
+    data, registry = ("--data", str(tmp_path / "data")), ("--registry", "127.0.0.1:0")
+
+    def run_users(*words):
+        file = str(tmp_path / "data" / "guard" / "java.properties")
+        result = CliRunner().invoke(users.command, [*words, "--command-config", file])
+        assert result.exit_code == 0, result.output
+
+    with running(tmp_path, *data, "--user", "ann:initial", *options):
+        run_users("set", "ann", "--password", "rotated")
+    assert "give the new one with --user ann:PASSWORD" in failed_start_output(*data, *registry)
+    with running(tmp_path, *data, *registry, "--user", "ann:rotated"):
+        run_users()
+    assert "refuses the given password" in failed_start_output(*data, *registry, "--user", "ann:wrong")
+    with running(tmp_path, *data, *registry):
+        run_users()
