@@ -1,0 +1,101 @@
+"""How a command ends if its output fails or loses its reader, or if a signal cannot end its process."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import os
+import signal
+import sys
+from unittest.mock import Mock
+
+import pytest
+
+from blumfeld.cli import container
+from blumfeld.cli.common.exits import Interrupted, ending_process
+from blumfeld.cli.kafka_tools import TOOLS
+from blumfeld.cli.main import main
+from blumfeld.cli.records.output_sinks import Sink
+from tests.cli.simulated_records import simulated_commands
+
+
+@pytest.fixture(scope="module")
+def cli():
+    with simulated_commands() as commands:
+        yield commands
+
+
+def exit_code(line, stdout):
+    words = line.split()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sys, "stdout", stdout)
+        patch.setattr(sys, "argv", words)
+        with pytest.raises(SystemExit) as end:
+            container.run(words[0]) if words[0] in TOOLS else main(words)
+    return end.value.code
+
+
+@pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs /dev/full")
+@pytest.mark.parametrize("buffering", [0, -1])
+@pytest.mark.parametrize("line", ["--version", "config", "config --json", "kafka-storage random-uuid"])
+def test_a_full_disk_is_one_line(line, buffering, capsys):
+    with open("/dev/full", "wb", buffering) as full, io.TextIOWrapper(full, "utf-8", write_through=True) as stdout:
+        assert exit_code(line, stdout) == 1
+    [message] = capsys.readouterr().err.splitlines()
+    assert message.startswith("Error: Cannot write the output: No space left on device. Free some space")
+
+
+def test_a_closed_output_fails_only_a_command_that_needs_it(capsys):
+    assert exit_code("--version", None) == 0
+    assert exit_code("config", None) == 1
+    [message] = capsys.readouterr().err.splitlines()
+    assert "standard output is closed" in message
+
+
+@pytest.mark.parametrize("error", [OSError(28, "another file"), AttributeError(name="topic", obj=None)])
+def test_other_errors_are_not_blamed_on_the_output(error, monkeypatch):
+    monkeypatch.setattr(sys, "stdout", None)
+    with pytest.raises(type(error)), ending_process():
+        raise error
+
+
+@pytest.mark.parametrize("platform", ["linux", "win32"])
+@pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 143)])
+def test_a_process_that_the_signal_cannot_end_exits_with_the_code_of_a_shell(platform, number, code):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(signal, "signal", Mock())
+        patch.setattr(signal, "raise_signal", raised := Mock())
+        patch.setattr(sys, "platform", platform)
+        with pytest.raises(SystemExit) as end, ending_process():
+            raise Interrupted(number)
+    assert end.value.code == code
+    assert raised.called == (platform == "linux")
+
+
+@pytest.mark.parametrize(
+    ("line", "is_busy", "ends"),
+    [
+        ("consume --from-start --follow", False, True),
+        ("consume", False, True),
+        ("consume --where absent", True, True),
+        ("consume --from-start --group a", False, False),
+        ("kafka-console-consumer --from-beginning --topic", False, True),
+        ("kafka-console-consumer --from-beginning --group b --topic", False, False),
+    ],
+)
+def test_a_follower_ends_with_its_reader_unless_it_is_in_a_group(cli, monkeypatch, line, is_busy, ends):
+    topic = cli.topic("ab")
+
+    async def close_pipe(command):
+        for step in range(20):
+            if step == 10:
+                assert not command.done()
+                monkeypatch.setattr(Sink, "is_closed", True)
+            if is_busy:
+                await cli.append(topic, 0, "c")
+            await asyncio.sleep(0.2)
+        assert command.done() == ends
+        command.cancel()
+
+    result = cli.run(*line.split(), topic, "--bootstrap-server", cli.kafka.bootstrap_servers, meanwhile=close_pipe)
+    assert result.code == 0 or not ends
