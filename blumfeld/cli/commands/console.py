@@ -16,6 +16,7 @@ from blumfeld.cli.common.session import (
     command_config_option,
     read_bootstrap_servers,
     read_client_security,
+    warn_of_two_clusters,
 )
 from blumfeld.cli.registry.registry_options import RegistryOptions, registry_options, warn_of_ignored_registry
 from blumfeld.cli.servers.broker_options import Integer
@@ -127,6 +128,8 @@ def command(
         if command_config is None:
             command_config = next((node.clients["java"] for node in nodes if "java" in node.clients), None)
         bootstrap_servers = ",".join(node.bootstrap_servers for node in nodes if node.brokers) or servers or bootstrap
+        if not servers and bootstrap_servers == bootstrap:
+            warn_of_two_clusters()
         if is_given("ready_files") and not nodes:
             reason = "another address is given" if has_explicit_servers else "it does not exist"
             click.echo(f"Warning: using {bootstrap_servers} instead of --ready-file, because {reason}.", err=True)

@@ -14,6 +14,7 @@ from blumfeld.cli.common.session import (
     bootstrap_option,
     command_config_option,
     read_client_security,
+    warn_of_two_clusters,
     with_local_clusters,
 )
 from blumfeld.kernel import FORM, REQUEST_PATH_FORM
@@ -56,6 +57,8 @@ def command(servers: str | None, bootstrap: str, command_config: str | None, tim
     is_given = click.get_current_context().get_parameter_source("bootstrap") is ParameterSource.COMMANDLINE
     if servers and is_given and servers != bootstrap:
         raise click.UsageError(f"Both {servers} and --bootstrap {bootstrap} name a cluster to check. Give only one.")
+    if not servers:
+        warn_of_two_clusters()
     findings: list[Finding] = []
 
     def report(finding: Finding) -> None:

@@ -21,6 +21,7 @@ from blumfeld.cli.common.session import (
     command_config_option,
     explain_client_error,
     read_bootstrap_servers,
+    warn_of_two_clusters,
 )
 from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.cli.servers.registry_variables import PREFIX, Listener, Variables, listener_context
@@ -235,6 +236,7 @@ def _find_cluster(
     if in_file and is_given("command_config") and not is_generated(command_config):
         if is_given("ready_files"):
             click.echo(f"Warning: using {in_file} from {command_config}, not --ready-file.", err=True)
+        warn_of_two_clusters()
         return in_file, command_config
     is_ready_file_given = is_given("ready_files")
     if not is_ready_file_given and (in_variable := variables.text("KAFKASTORE_BOOTSTRAP_SERVERS")):
@@ -243,9 +245,13 @@ def _find_cluster(
     if not nodes:
         if is_ready_file_given:
             raise StartError(f"No running broker is listed in {', '.join(ready_files)}. Start the cluster first.")
+        warn_of_two_clusters()
         return bootstrap, command_config
     generated = next((node.clients["java"] for node in nodes if "java" in node.clients), None)
-    return ",".join(node.bootstrap_servers for node in nodes), command_config or generated
+    of_nodes = ",".join(node.bootstrap_servers for node in nodes)
+    if of_nodes == bootstrap:  # as under `blumfeld run`
+        warn_of_two_clusters()
+    return of_nodes, command_config or generated
 
 
 def _connect(servers: str, command_config: str | None, variables: Variables) -> tuple[ClusterClient, bool]:

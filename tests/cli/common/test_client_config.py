@@ -219,6 +219,7 @@ def test_the_address_in_a_generated_file_is_only_a_default(name, kafka, secured,
     assert topic not in blumfeld("topics", "--command-config", file, bootstrap=kafka.bootstrap_servers).stdout
     (tmp_path / "nodes.json").touch()
     done = blumfeld("topics", "--command-config", file, bootstrap=kafka.bootstrap_servers)
-    assert (topic in done.stdout, done.stderr) == (True, "")
+    assert topic in done.stdout
+    assert f"using {kafka.bootstrap_servers} from the environment, not {address} from {file}" in done.stderr
     write(tmp_path, f"bootstrap.servers={kafka.bootstrap_servers}", name=name)
     assert topic in blumfeld("topics", "--command-config", file, KAFKA_BOOTSTRAP_SERVERS="").stdout
