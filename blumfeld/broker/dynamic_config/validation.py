@@ -49,6 +49,7 @@ _TLS_PROPERTIES = frozenset(option.name for option in tls.OPTIONS)
 
 _DUPLICATE_RESOURCE = ApiError(ErrorCode.INVALID_REQUEST, "Each resource must appear at most once.")
 
+_Request = TypeVar("_Request", AlterConfigsRequest, IncrementalAlterConfigsRequest)
 _Resource = TypeVar("_Resource", AlterConfigsRequest.Resource, IncrementalAlterConfigsRequest.Resource)
 
 
@@ -90,7 +91,7 @@ class ConfigChanges(Generic[_Resource]):
         self,
         broker: Broker,
         context: Context,
-        request: AlterConfigsRequest | IncrementalAlterConfigsRequest,
+        request: _Request,
         altered: Callable[[Mapping[str, str], _Resource], Iterable[str]],
     ) -> None:
         """Forward a request for `to_forward`, record the controller's results, and wait until the changes apply."""
