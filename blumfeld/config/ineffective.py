@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.config.kafka_config import is_implicit_origin
 from blumfeld.config.options import LISTENER_PREFIX, find_option, is_standard_plugin
 from blumfeld.config.restrictions import CLIENT_AUTH, bound_endpoints, declared_listeners
-from blumfeld.config.tables.reasons import NO_JAVA, REASONS
 from blumfeld.config.values import format_value
 
 if TYPE_CHECKING:
@@ -39,6 +38,8 @@ def ineffective_settings(config: Config) -> Iterator[str]:
             continue
         reason = _unused_listener_setting(config, name, option, text)
         if reason is None and not option.effect:
+            from blumfeld.config.tables.reasons import REASONS
+
             reason = next(
                 (explanation for start, explanation in REASONS.items() if option.name.startswith(start)), None
             )
@@ -74,6 +75,8 @@ def _unused_listener_setting(config: Config, name: str, option: Option, text: st
         if listener not in declared_listeners(config):
             return f"listener.security.protocol.map has no listener whose lower-case name is {listener}"
     if not is_standard_plugin(option.name, text):  # startup fails if a listener depends on the plugin
+        from blumfeld.config.tables.reasons import NO_JAVA
+
         return NO_JAVA
     is_sasl = option.name in ("sasl.jaas.config", "sasl.enabled.mechanisms", "sasl.server.callback.handler.class")
     is_tls = option.name in ("ssl.keystore.location", "ssl.keystore.key") or (name == CLIENT_AUTH and text != "none")

@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.raft.io import marker_files
 from blumfeld.env import paths
 from blumfeld.env.disk import make_durable_directories
-from blumfeld.env.times import compact_utc
 from blumfeld.storage.directories.strays import HEADROOM_BYTES, STRAY
 from blumfeld.storage.segment.log_segment import LOG_SUFFIX
 
@@ -39,6 +38,8 @@ _COPY_BYTES = 4 << 20
 
 def back_up(env: Env, directory: str, reason: str, extra_files: Collection[str] = ()) -> str:
     """Back up the files of a metadata directory, plus `extra_files`, and return the backup's path."""
+    from blumfeld.env.times import compact_utc
+
     disk = env.disk
     time = compact_utc(env.clock.time_ms())
     names = (f"{time}{f'.{number}' if number else ''}-{reason}" for number in count())
