@@ -13,7 +13,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
 
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.rpc.errors import (
@@ -45,6 +46,8 @@ __all__ = [
     "WrongCluster",
     "check",
     "is_authentication_error",
+    "is_denied",
+    "naming_changes",
     "no_such_partition",
 ]
 
@@ -111,6 +114,23 @@ class WrongCluster(ClientError):
 def is_authentication_error(error: Exception) -> bool:
     """Return whether an error is a failed TLS handshake or login, or was caused by one."""
     return any(isinstance(each, HandshakeFailed | LoginFailed) for each in (error, error.__cause__))
+
+
+def is_denied(error: Exception) -> bool:
+    """Return whether the cluster's authorizer has refused a request."""
+    return isinstance(error, RequestFailed) and error.code.name.endswith("_AUTHORIZATION_FAILED")
+
+
+@contextmanager
+def naming_changes(verb: str) -> Iterator[list[str]]:
+    """Yield a list for the finished parts of a change. If another part fails, its error names them after `verb`."""
+    done: list[str] = []
+    try:
+        yield done
+    except ClientError as error:
+        if done:
+            error.args = (f"{error}\nAlready {verb}: {', '.join(done)}.",)
+        raise
 
 
 def no_such_partition(topic: str, partition: int, known: Collection[int]) -> ValueError:

@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.client.admin.backlog import next_record
+from blumfeld.client.admin.rights import may_have_authorizer
 from blumfeld.client.admin.skipped_records import BLOCKING_STATES, NO_MEMBERS
 from blumfeld.client.admin.transactions import ActiveProducer, Transactions
 from blumfeld.client.consumer.transaction_outcomes import Outcome
@@ -143,14 +144,16 @@ async def _transactions(visit: Visit, blocked: list[PartitionLag]) -> list[Diagn
     if not blocked:
         return []
 
-    async def load() -> tuple[list[ActiveProducer], dict[int, str]]:
+    async def load() -> tuple[list[ActiveProducer], dict[int, str], bool]:
         admin = Transactions(visit.cluster)
         found = await admin.producers([(partition.topic, partition.partition) for partition in blocked[:MAX_LISTED]])
         found = [producer for producer in found if producer.first_offset >= 0]
-        return found, await admin.transactional_ids({producer.producer_id for producer in found})
+        producer_ids = {producer.producer_id for producer in found}
+        names = await admin.transactional_ids(producer_ids)
+        return found, names, bool(producer_ids - names.keys()) and await may_have_authorizer(visit.cluster)
 
     try:
-        found, names = await visit.cached(
+        found, names, may_be_hidden = await visit.cached(
             ("held", *((partition.topic, partition.partition) for partition in blocked[:MAX_LISTED])), load
         )
     except CLUSTER_ERRORS as error:
@@ -165,12 +168,17 @@ async def _transactions(visit: Visit, blocked: list[PartitionLag]) -> list[Diagn
         for first in sorted(here, key=lambda producer: producer.first_offset)[:1]:
             name = names.get(first.producer_id)
             who = f"transaction {name}" if name else "a hanging transaction"
+            caveat = ""
+            if not name and may_be_hidden:
+                caveat = " It may be live, under a transactional ID that the user is not authorized to describe."
+                if not first.is_overdue(visit.cluster.env.clock.time_ms()):
+                    who = "a transaction"
             link = url("transactions", "transaction", id=name) if name else url("topics", partition.topic, "producers")
             topic_partition = f"{partition.topic}-{partition.partition}"
             diagnoses.append(
                 Diagnosis(
                     f"Consumers with read_committed are blocked in {topic_partition} at offset "
-                    f"{first.first_offset:,}: {who} of producer {first.producer_id} is still open.",
+                    f"{first.first_offset:,}: {who} of producer {first.producer_id} is still open.{caveat}",
                     link,
                 )
             )

@@ -170,7 +170,7 @@ class Overview:
         self.groups: dict[str, ReportedGroup] | None = None
         """The groups by ID, or None until they have been fetched."""
         self.has_all_groups = False
-        """Whether `groups` has the groups of every coordinator."""
+        """Whether `groups` has the groups of every coordinator, and the user may describe each of them."""
         self.group_gaps: list[str] = []
         """A sentence about each group or lag that the last refresh could not read."""
         self.silent_brokers: list[int] = []
@@ -393,7 +393,8 @@ class Overview:
 
         report = GroupReport(gaps)
         found = await report.summaries(known_ends=known_ends)
-        self.has_all_groups, self.group_gaps = report.is_complete, gaps.lines()
+        self.has_all_groups = report.is_complete and not report.denied
+        self.group_gaps = gaps.lines()
         self.silent_brokers = sorted(gaps.silent_brokers)
         self.groups = {group.group_id: replace(group, committed={}) for group in found}  # pages need no offsets
         self.history.add(self._clock.monotonic(), {group.group_id: group.known_lag() for group in found})
@@ -405,7 +406,7 @@ class Overview:
         for name, topic in self.topics.items():
             topic.readers = readers.get(name, [])
             lags = [group.known_lag([name]) for group in topic.readers if name in group.lags]
-            is_known = report.is_complete and None not in lags
+            is_known = self.has_all_groups and None not in lags
             topic.lag = max((lag or 0 for lag in lags), default=None) if is_known else None
 
 

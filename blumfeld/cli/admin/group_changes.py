@@ -32,9 +32,11 @@ from blumfeld.client.admin.group_offsets import (
     parse_topic_partitions,
 )
 from blumfeld.client.admin.offset_files import format_offsets, read_offsets
+from blumfeld.client.admin.rights import denied_topics, may_have_authorizer
 from blumfeld.client.admin.skipped_records import LATER_RECORD, describe_skip, preview_skips
 from blumfeld.client.admin.streams_groups import topics_of
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
+from blumfeld.client.errors import naming_changes
 from blumfeld.client.groups import STREAMS
 from blumfeld.config import durations
 from blumfeld.env import times
@@ -218,15 +220,15 @@ async def change_group(
     offsets, topics = GroupOffsets(cluster, group, kind), dict(changes["topics"]) or None
     internal = await _internal_topics(cluster, group, kind) if changes["internal"] else []
     if changes["delete"]:
-        result = await _delete(offsets, group, topics)
-        await _delete_topics(cluster, internal)
+        result = await _delete(cluster, offsets, group, topics)
+        await _delete_topics(cluster, internal, after=f"deleted group {group}")
         if as_json:
             show([(group, list(topics or ()))], ("deleted", "topics"), as_json=True)
         elif result:
             click.echo(result)
         return
     if _only_exports(changes):  # not a reset to the current offsets, which would move those outside the log
-        await _export(offsets, group, topics)
+        await _export(cluster, offsets, group, topics)
         return
     saved = read_offsets(changes["from_file"], group) if changes["from_file"] else {}
     await offsets.check_empty()
@@ -237,7 +239,7 @@ async def change_group(
             click.echo(f"Warning: {move.warning}", err=True)
     if changes["execute"]:
         await offsets.reset(moves)
-        await _delete_topics(cluster, internal)
+        await _delete_topics(cluster, internal, after=f"reset the offsets of group {group}")
     if changes["export"]:
         click.echo(format_offsets({(move.topic, move.partition): move.offset for move in moves}), nl=False)
     elif moves or as_json or not sys.stdout.isatty():
@@ -259,7 +261,10 @@ async def change_group(
     if not changes["execute"]:
         await _preview_losses(cluster, moves, internal)
     if not moves:
-        click.echo(f"Group {group} has no committed offsets. Select a topic with --topic.", err=True)
+        click.echo(
+            f"Group {group} has no committed offsets{await _if_visible(cluster)}. Select a topic with --topic.",
+            err=True,
+        )
     elif changes["execute"]:
         skips = [describe_skip(move) for move in moves if move.skipped]
         click.echo("\n".join([*skips, f"Committed the new offsets of group {group}."]), err=True)
@@ -280,26 +285,38 @@ async def _preview_losses(cluster: ClusterClient, moves: Sequence[OffsetReset], 
         click.echo(f"The reset deletes the internal topics {', '.join(internal)}.", err=True)
 
 
-async def _delete(offsets: GroupOffsets, group: str, topics: PartitionSelection | None) -> str:
+async def _delete(cluster: ClusterClient, offsets: GroupOffsets, group: str, topics: PartitionSelection | None) -> str:
     """Delete a group or its selected offsets. Return the message to print, which is empty if nothing was deleted."""
     if topics is None:
         await offsets.delete()
         return f"Deleted group {group}"
     found = await offsets.topics_with_offsets(topics)
     await offsets.delete_offsets(topics)
-    for topic in sorted(topics.keys() - found):
+    denied = await denied_topics(cluster, topics.keys() - found)
+    for topic in denied:
+        click.echo(f"Warning: no offsets of {topic} were deleted: the user is not authorized to describe it.", err=True)
+    for topic in sorted(topics.keys() - {*found, *denied}):
         click.echo(f"Nothing to delete: group {group} has no offsets in the selected partitions of {topic}.", err=True)
     return f"Deleted the offsets of group {group} for {', '.join(found)}" if found else ""
 
 
-async def _export(offsets: GroupOffsets, group: str, topics: PartitionSelection | None) -> None:
+async def _if_visible(cluster: ClusterClient) -> str:
+    """Return the qualifier for a statement that a group has no offsets."""
+    return " that the user is authorized to see" if await may_have_authorizer(cluster) else ""
+
+
+async def _export(cluster: ClusterClient, offsets: GroupOffsets, group: str, topics: PartitionSelection | None) -> None:
     current = {at: offset for at, offset in (await offsets.current_offsets()).items() if offset >= 0}
     if topics is not None:
         current = {at: offset for at, offset in current.items() if is_selected(topics, *at)}
     if not current:
-        raise click.ClickException(f"Group {group} has no committed offsets{' there' if topics else ''} to export.")
+        where = " there" if topics else ""
+        raise click.ClickException(
+            f"Group {group} has no committed offsets{where} to export{await _if_visible(cluster)}."
+        )
     for topic in sorted(set(topics or ()) - {topic for topic, _ in current}):
-        click.echo(f"Warning: group {group} has no offsets in the selected partitions of {topic}.", err=True)
+        visible = await _if_visible(cluster)
+        click.echo(f"Warning: group {group} has no offsets{visible} in the selected partitions of {topic}.", err=True)
     click.echo(format_offsets(current), nl=False)
 
 
@@ -329,8 +346,11 @@ async def _internal_topics(cluster: ClusterClient, group: str, kind: str) -> lis
     return found
 
 
-async def _delete_topics(cluster: ClusterClient, topics: Sequence[str]) -> None:
-    for topic in topics:
-        await cluster.delete_topic(topic)
+async def _delete_topics(cluster: ClusterClient, topics: Sequence[str], *, after: str) -> None:
+    with naming_changes("done") as done:
+        done.append(after)
+        for topic in topics:
+            await cluster.delete_topic(topic)
+            done.append(f"deleted topic {topic}")
     if topics:
         click.echo(f"Deleted the internal topics {', '.join(topics)}.", err=True)

@@ -21,13 +21,15 @@ from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.cli.servers.startup_errors import report_startup_errors
 from blumfeld.client.admin.elections import elect_leaders
 from blumfeld.client.admin.features import describe_features
+from blumfeld.client.admin.gaps import first_names
 from blumfeld.client.admin.nodes import quorum
 from blumfeld.client.admin.placement import Assignment, NotEnoughBrokers, drain
 from blumfeld.client.admin.reassignments import alter_reassignments
 from blumfeld.client.admin.rebalancing import Layout, read_layout
+from blumfeld.client.admin.rights import hidden_topics_of, may_have_authorizer
 from blumfeld.client.admin.topology import describe_brokers, unregister_broker
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.errors import ClientError, NodeConnectionError, RequestFailed
+from blumfeld.client.errors import ClientError, NodeConnectionError, RequestFailed, naming_changes
 from blumfeld.cluster.metadata.features import KRAFT_VERSION
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
@@ -103,8 +105,9 @@ async def command(
         )
     is_running = registration is not None and not registration.is_fenced
     offline = [key for key in plan.moves if layout.partitions[key].is_offline]
+    has_authorizer = await may_have_authorizer(cluster)
     if not as_json:
-        plan.show(f"Broker {broker} holds no replicas.")
+        plan.show(f"Broker {broker} holds no replicas{' of visible topics' if has_authorizer else ''}.")
     if offline and not unclean:
         text = (
             f"{len(offline)} partition(s) of broker {broker}, such as {offline[0]}, have no leader to copy from. "
@@ -123,7 +126,10 @@ async def command(
             raise click.ClickException(
                 f"Broker {broker} received new replicas during the reassignment. Run the command again."
             )
-        if not is_running and registration is not None:
+    hidden = await _hidden_topics(cluster, broker, is_running=is_running) if has_authorizer else []
+    if execute and not is_running and registration is not None:
+        with naming_changes("moved") as moved:
+            moved += map(str, plan.moves)
             await unregister_broker(cluster, broker)
     voter_step = await _voter_step(cluster, broker)
     steps = [] if execute else ["Add --execute to apply this plan."]
@@ -131,7 +137,9 @@ async def command(
         steps.append(voter_step)
     data_option = "" if data is None else f" --data {shlex.quote(data)}"
     rerun_command = advice(f"decommission {broker}{data_option} --execute")
-    if is_running:
+    if hidden:
+        steps = [f"Keep broker {broker} running, and repeat the command as a user who may describe all topics."]
+    elif is_running:
         steps.append(f"Stop broker {broker}, then run {rerun_command} to unregister it.")
     elif data is not None and voter_step is not None:
         steps.append(f"Run {rerun_command} to remove the node from {data}.")
@@ -153,8 +161,15 @@ async def command(
             "next_steps": steps,
         }
         click.echo(json.dumps(result, indent=2))
+    if hidden:
+        text = f"Broker {broker} holds topics that the user is not authorized to describe: {first_names(hidden)}."
+        if execute:
+            raise click.ClickException(f"{text}\nMoved only the {len(plan.moves)} partition(s) of the plan. {steps[0]}")
+        click.echo(f"Warning: {text} The plan omits them.", err=True)
+    if as_json:
         return
-    done = f"Broker {broker} holds no replicas now." if is_running else f"Broker {broker} is unregistered."
+    replicas = "replicas of visible topics" if hidden is None else "replicas"
+    done = f"Broker {broker} holds no {replicas} now." if is_running else f"Broker {broker} is unregistered."
     click.echo(done if execute else "Nothing was changed.", err=True)
     for number, step in enumerate(steps, start=1):
         click.echo(f"  {number}. {step}", err=True)
@@ -165,6 +180,22 @@ async def command(
             " `blumfeld up` starts the removed broker again and counts it when choosing default replication factors.",
             err=True,
         )
+
+
+async def _hidden_topics(cluster: ClusterClient, broker: int, *, is_running: bool) -> list[str] | None:
+    """Return the broker's topics that the user may not describe. Warn and return None if they are unknown."""
+    cause = "the broker is not running"
+    if is_running:
+        try:
+            return await hidden_topics_of(cluster, broker)
+        except (ClientError, NodeConnectionError) as error:
+            cause = str(error).rstrip(".")
+    click.echo(
+        f"Warning: cannot check whether broker {broker} holds topics that the user is not authorized to describe: "
+        f"{cause}. Keep its data unless the user may describe all topics.",
+        err=True,
+    )
+    return None
 
 
 async def _wait_until_fenced_if_stopped(cluster: ClusterClient, broker: int) -> None:

@@ -6,6 +6,7 @@ from contextlib import suppress
 
 import click
 
+from blumfeld.cli.admin.hidden_topics import warn_of_hidden_topics
 from blumfeld.cli.commands.completion import complete_topics as complete_topics
 from blumfeld.cli.common.advice import advice
 from blumfeld.cli.common.output import EMPTY_CELL, json_option, show
@@ -70,6 +71,8 @@ async def command(
     if partition is not None and not topics:
         raise click.UsageError("--partition requires --topic")
     before = await describe_partitions(cluster, topics or None, partition)
+    if all_topics:
+        await warn_of_hidden_topics(cluster)
     # Let the controller decide which elections are needed, because a broker's metadata can be stale.
     results = await elect_leaders(cluster, list(before), unclean=unclean)
     results = {key: result for key, result in sorted(results.items()) if result.code != ErrorCode.ELECTION_NOT_NEEDED}

@@ -9,6 +9,7 @@ from typing import Final
 import click
 from click.core import ParameterSource
 
+from blumfeld.cli.admin.hidden_topics import warn_of_hidden_topics
 from blumfeld.cli.admin.reassignment_plan import ReassignmentPlan, execution_options, format_ids
 from blumfeld.cli.commands.completion import complete_topics as complete_topics
 from blumfeld.cli.common.advice import advice
@@ -104,6 +105,8 @@ async def command(
     """
     _check_options(click.get_current_context())
     layout = await read_layout(cluster, topics or None, partition)
+    if not topics:
+        await warn_of_hidden_topics(cluster)
     targets = {key: move.target for key, move in layout.in_progress.items() if key in layout.partitions}
     skipped = []
     if show_list or wait or cancel:

@@ -28,7 +28,7 @@ from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.errors import RequestFailed
+from blumfeld.client.errors import RequestFailed, naming_changes
 from blumfeld.env.times import iso_utc
 
 internal_option = click.option("--internal", is_flag=True, help="Include internal topics.")
@@ -204,7 +204,9 @@ async def alter(
         if not as_json:
             print_changes(name, changes, values)
     if partitions is not None and partitions > count:
-        await cluster.add_partitions(name, partitions)
+        with naming_changes("changed") as done:
+            done += changes
+            await cluster.add_partitions(name, partitions)
     elif partitions is not None:
         click.echo(f"Nothing to add: {name} already has {count} partitions.", err=True)
     if as_json:

@@ -7,6 +7,7 @@ from argparse import ArgumentTypeError, Namespace
 from collections.abc import Mapping, Sequence
 from functools import partial
 
+from blumfeld.cli.admin.hidden_topics import warn_if_denied
 from blumfeld.cli.common.gap_output import print_gaps
 from blumfeld.cli.kafka_tools.common import SingleValue, ToolParser, run_with_client
 from blumfeld.client.admin import quotas, users
@@ -211,12 +212,19 @@ async def _describe_resources(cluster: ClusterClient, kind: str, wanted: str | N
     for name in existing if wanted is None else [wanted]:
         if name in existing:
             describe = partial(Configs(gaps.cluster).describe, _RESOURCES[kind], name)
-            if (found := await gaps.attempt(f"the configs of {kind[:-1]} {name}", describe)) is None:
+            subject = f"the configs of {kind[:-1]} {name}"
+            if wanted is None:
+                found = await gaps.attempt_part(subject, "DescribeConfigs", describe)
+            else:
+                found = await gaps.attempt(subject, describe)
+            if found is None:
                 continue
         elif show_all or kind == "groups":  # a group can have configs before it exists
             found = await Configs(cluster).describe(_RESOURCES[kind], name)
         else:
             found = []
+            if kind == "topics":
+                await warn_if_denied(cluster, name)
         settings = [setting for setting in found if setting.is_own or show_all]
         may_be_unlisted = kind == "groups" and gaps.lines()
         if name not in existing and not settings and not may_be_unlisted:

@@ -66,6 +66,9 @@ async def _print_offsets(cluster: ClusterClient, options: Namespace) -> None:
         and not (state.is_internal and options.exclude_internal_topics)
     ]
     if not partitions:
+        from blumfeld.cli.admin.hidden_topics import warn_if_denied
+
+        await warn_if_denied(cluster, options.topic or "")
         raise ValueError("no partition matches the options. List the topics with kafka-topics --list.")
     gaps = Gaps(cluster)
     results = await gaps.ask_leaders(

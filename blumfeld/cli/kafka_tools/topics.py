@@ -65,6 +65,9 @@ async def _matching_topics(cluster: ClusterClient, options: Namespace) -> list[M
         t for t in all_topics if pattern.fullmatch(t.name or "") and not (t.is_internal and options.exclude_internal)
     ]
     if options.topic and not found and options.action != "list":
+        from blumfeld.cli.admin.hidden_topics import warn_if_denied
+
+        await warn_if_denied(cluster, options.topic)
         if not options.if_exists:
             raise ValueError(f"Topic '{options.topic}' does not exist as expected")
         print(f"No topic matches '{options.topic}'.", file=sys.stderr)
@@ -120,18 +123,25 @@ async def _create_topic(cluster: ClusterClient, options: Namespace) -> None:
 
 
 async def _alter_topics(cluster: ClusterClient, options: Namespace) -> None:
-    for topic in await _matching_topics(cluster, options):
-        await cluster.add_partitions(topic.name or "", options.partitions)
+    from blumfeld.client.errors import naming_changes
+
+    with naming_changes("altered") as done:
+        for topic in await _matching_topics(cluster, options):
+            await cluster.add_partitions(topic.name or "", options.partitions)
+            done.append(topic.name or "")
 
 
 async def _delete_topics(cluster: ClusterClient, options: Namespace) -> None:
     from blumfeld.cli.admin.topic_deletion import confirm_deletion
+    from blumfeld.client.errors import naming_changes
 
     names = [topic.name or "" for topic in await _matching_topics(cluster, options)]
     if not confirm_deletion(names):
         raise ValueError("no topic was deleted, because the deletion was not confirmed.")
-    for name in names:
-        await cluster.delete_topic(name)
+    with naming_changes("deleted") as done:
+        for name in names:
+            await cluster.delete_topic(name)
+            done.append(name)
 
 
 async def _describe_topics(cluster: ClusterClient, options: Namespace) -> None:
@@ -158,12 +168,18 @@ async def _describe_topics(cluster: ClusterClient, options: Namespace) -> None:
 
 async def _configs(cluster: ClusterClient, topic: str) -> dict[str, str | None]:
     """Return the topic's configs, except those that DescribeConfigs reports as built-in defaults (DEFAULT_CONFIG)."""
+    from blumfeld.protocol.errors import ErrorCode
     from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 
     resource = DescribeConfigsRequest.Resource(
         resource_type=TOPIC_RESOURCE, resource_name=topic, configuration_keys=None
     )
     found = (await cluster.any_broker(DescribeConfigsRequest(resources=[resource]))).results[0]
+    if found.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+        print(
+            f"Warning: the configs of {topic} are unknown: the user is not authorized for DescribeConfigs.",
+            file=sys.stderr,
+        )
     return {config.name: config.value for config in found.configs if config.config_source != DEFAULT_CONFIG}
 
 

@@ -24,7 +24,7 @@ from blumfeld.client.admin.configs import ConfigResourceType
 from blumfeld.client.errors import ClientError, NodeConnectionError
 from blumfeld.env.threads import run_in_daemon_thread
 from blumfeld.launch.processes.registry_environment import URL_PROPERTY
-from blumfeld.protocol.errors import ProtocolError
+from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 from blumfeld.protocol.primitives import ZERO_UUID, uuid_to_text
 
@@ -42,17 +42,18 @@ class UnusableRegistry(click.ClickException):
     """The cluster advertises a schema registry that this client cannot use. The message names the fix."""
 
 
-async def find_registry(cluster: ClusterClient) -> RegistryOptions | None:
+async def find_registry(cluster: ClusterClient, *, is_required: bool = False) -> RegistryOptions | None:
     """Return the schema registry that the cluster advertises.
 
     Return None if it advertises none, as with Apache Kafka, or if the user may not describe broker configs.
 
     Raises:
-        UnusableRegistry: The registry is unreachable, requires credentials or belongs to another cluster.
+        UnusableRegistry: The registry is unreachable, requires credentials or belongs to another cluster. With
+            `is_required`, also if the user may not describe broker configs.
         ClientError: No broker can be reached.
     """
     metadata = await cluster.metadata([])
-    url = await _advertised_url(cluster, metadata)
+    url = await _advertised_url(cluster, metadata, is_required=is_required)
     if url is None:
         return None
     registry = RegistryOptions(url, None, None, is_selected=False, is_discovered=True)
@@ -77,7 +78,7 @@ async def find_registry(cluster: ClusterClient) -> RegistryOptions | None:
     raise UnusableRegistry(f"The cluster's schema registry cannot be used. {problem}. Give its URL with --registry.")
 
 
-async def _advertised_url(cluster: ClusterClient, metadata: MetadataResponse) -> str | None:
+async def _advertised_url(cluster: ClusterClient, metadata: MetadataResponse, *, is_required: bool) -> str | None:
     """Return the first URL that a broker advertises. A broker that was restarted on its own advertises none."""
     for broker in sorted(metadata.brokers, key=lambda broker: broker.node_id):
         resource = DescribeConfigsRequest.Resource(
@@ -89,6 +90,11 @@ async def _advertised_url(cluster: ClusterClient, metadata: MetadataResponse) ->
             with closing(cluster.connection_to(broker.node_id)) as connection:  # a timeout must not affect others
                 async with asyncio.timeout(TIMEOUT_S):
                     response = await connection.send(DescribeConfigsRequest(resources=[resource]))
+            if is_required and response.results[0].error_code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+                raise UnusableRegistry(
+                    "The user is not authorized to look up the cluster's schema registry. Grant it DescribeConfigs on "
+                    "the cluster, or give the registry's URL with --registry."
+                )
             configs = [config for config in response.results[0].configs if config.name == URL_PROPERTY]
             if not configs:  # Apache Kafka, or access is denied: the other brokers would respond in the same way
                 return None
@@ -121,6 +127,11 @@ async def _is_same_cluster(cluster: ClusterClient, metadata: MetadataResponse, i
             return False
         case {"scope": {"clusters": {"kafka-cluster": _}}, "topic": {"name": str(name), "id": topic_id}}:
             (topic,) = (await cluster.metadata([name])).topics
+            if topic.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+                raise UnusableRegistry(
+                    "The user is not authorized to check that the schema registry belongs to this cluster. Grant it "
+                    f"Describe on the topic {name!r}, or give the registry's URL with --registry."
+                )
             if topic.error_code:
                 return False
             return topic.topic_id == ZERO_UUID or bool(uuid_to_text(topic.topic_id) == topic_id)  # zero before 2.8

@@ -104,7 +104,7 @@ def _registry_of_cluster(bootstrap: str, command_config: str | None) -> Registry
 
     @client_command
     async def find(cluster: ClusterClient) -> None:
-        found.append(await find_registry(cluster))
+        found.append(await find_registry(cluster, is_required=True))
 
     try:
         find(bootstrap=bootstrap, command_config=command_config)

@@ -15,7 +15,7 @@ from blumfeld.client.admin.share_groups import positions
 from blumfeld.client.admin.streams_groups import topics_of
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumer
 from blumfeld.client.consumer.time_lookup import first_offsets_at
-from blumfeld.client.errors import ClientError, RequestFailed, check
+from blumfeld.client.errors import ClientError, RequestFailed, check, naming_changes
 from blumfeld.client.groups import SHARE, STREAMS, Groups
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
@@ -244,9 +244,14 @@ class GroupOffsets:
         ]
         request = OffsetCommitRequest(group_id=self._group_id, member_id="", topics=topics)
         response = await self._send_to_coordinator(request, max_version=OFFSET_COMMIT_TOPIC_ID_VERSION - 1)
-        for result in response.topics:
-            for partition in result.partitions:
-                check(partition.error_code, f"offset of {result.name}-{partition.partition_index}")
+        self._check_parts(
+            "reset",
+            [
+                (f"offset of {topic.name}-{each.partition_index}", each.error_code, None)
+                for topic in response.topics
+                for each in topic.partitions
+            ],
+        )
 
     async def _alter_share_offsets(self, resets: Mapping[str, list[OffsetReset]]) -> None:
         topic_type = AlterShareGroupOffsetsRequest.Topic
@@ -263,10 +268,21 @@ class GroupOffsets:
             AlterShareGroupOffsetsRequest(group_id=self._group_id, topics=topics)
         )
         check(response.error_code, f"group {self._group_id}", response.error_message)
-        for topic in response.responses:
-            for partition in topic.partitions:
-                topic_partition = f"{topic.topic_name}-{partition.partition_index}"
-                check(partition.error_code, f"offset of {topic_partition}", partition.error_message)
+        self._check_parts(
+            "reset",
+            [
+                (f"offset of {topic.topic_name}-{each.partition_index}", each.error_code, each.error_message)
+                for topic in response.responses
+                for each in topic.partitions
+            ],
+        )
+
+    def _check_parts(self, verb: str, results: Sequence[tuple[str, int, str | None]]) -> None:
+        """Raise the first error in (subject, code, message) results. It names the parts that the broker has applied."""
+        with naming_changes(f"{verb} in group {self._group_id}") as done:
+            done += [subject for subject, code, _ in results if code == ErrorCode.NONE]
+            for subject, code, message in results:
+                check(code, subject, message)
 
     async def topics_with_offsets(self, selection: PartitionSelection) -> list[str]:
         """Return the selected topics in whose selected partitions the group has an offset."""
@@ -293,9 +309,14 @@ class GroupOffsets:
             topics.append(topic_type(name=topic, partitions=indexes))
         response = await self._send_to_coordinator(OffsetDeleteRequest(group_id=self._group_id, topics=topics))
         check(response.error_code, f"group {self._group_id}")
-        for result in response.topics:
-            for partition in result.partitions:
-                check(partition.error_code, f"offset of {result.name}-{partition.partition_index}")
+        self._check_parts(
+            "deleted",
+            [
+                (f"offset of {result.name}-{each.partition_index}", each.error_code, None)
+                for result in response.topics
+                for each in result.partitions
+            ],
+        )
 
     async def _delete_share_offsets(self, selection: PartitionSelection) -> None:
         if parts := [topic for topic, partitions in selection.items() if partitions is not None]:
@@ -308,8 +329,10 @@ class GroupOffsets:
             DeleteShareGroupOffsetsRequest(group_id=self._group_id, topics=topics)
         )
         check(response.error_code, f"group {self._group_id}", response.error_message)
-        for topic in response.responses:
-            check(topic.error_code, f"topic {topic.topic_name}", topic.error_message)
+        self._check_parts(
+            "deleted the offsets",
+            [(f"topic {each.topic_name}", each.error_code, each.error_message) for each in response.responses],
+        )
         if topics and not response.responses:  # The broker lists no topics if the group has never had share state.
             name = topics[0].topic_name
             check((await self._cluster.metadata([name])).topics[0].error_code, f"topic {name}")

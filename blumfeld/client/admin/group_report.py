@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 
+from blumfeld.client.admin.gaps import Gaps, first_names
 from blumfeld.client.admin.partition_offsets import end_offsets
+from blumfeld.client.admin.rights import is_cluster_denied, may_have_authorizer
 from blumfeld.client.admin.share_groups import Position, positions_of
 from blumfeld.client.admin.topology import TopicPartition
-from blumfeld.client.errors import RequestFailed, check
+from blumfeld.client.errors import RequestFailed, check, is_denied
 from blumfeld.client.groups import GROUPS_PER_REQUEST, SHARE, Fetched, Groups, Summary
+from blumfeld.env.printable import printable
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.internal_topics import OFFSETS_TOPIC, SHARES_TOPIC
 
 if TYPE_CHECKING:
-    from blumfeld.client.admin.gaps import Gaps
     from blumfeld.protocol.messages.list_groups import ListGroupsResponse
 
 T = TypeVar("T")
@@ -30,6 +32,13 @@ class ReportedGroup(Summary):
     """The topics in which the lag of a partition is unknown."""
     has_offsets: bool = True
     """Whether the group's offsets could be read. Otherwise, not even its topics are known."""
+    has_members: bool = True
+    """Whether the group's members could be read."""
+
+    @property
+    def known_members(self) -> int | None:
+        """The number of members, or None if it is unknown."""
+        return self.members if self.has_members else None
 
     def known_lag(self, topics: Collection[str] = ()) -> int | None:
         """Return the total lag in `topics`, or in all topics by default. Return None if a part of it is unknown."""
@@ -45,6 +54,8 @@ class GroupReport:
         self._gaps = gaps
         self._groups = Groups(gaps.cluster)
         self.is_complete = True
+        self.denied: list[str] = []
+        """The groups that `fetched` has listed, but that the user may not describe."""
 
     async def listed(self) -> list[ListGroupsResponse.Group]:
         """Return the groups whose coordinators respond."""
@@ -52,7 +63,7 @@ class GroupReport:
         return [group for groups in found.values() for group in groups]
 
     async def find(self, group_id: str) -> ListGroupsResponse.Group | None:
-        """Return a group, or None if it does not exist. Raise an error if its own coordinator is unavailable."""
+        """Return a group, or None if it does not exist. Raise an error if it is forbidden or has no coordinator."""
 
         async def attempt() -> list[ListGroupsResponse.Group]:
             cluster = self._gaps.cluster
@@ -64,7 +75,10 @@ class GroupReport:
             except RequestFailed as error:
                 if error.code.retriable:
                     raise
-                return await self._groups.listed()  # a user may be allowed to list a group, but not to describe it
+                listed = await self._groups.listed()  # a user may be allowed to list a group, but not to describe it
+                if group_id and is_denied(error) and all(group.group_id != group_id for group in listed):
+                    raise
+                return listed
 
         return next((group for group in await self._gaps.retry(attempt) if group.group_id == group_id), None)
 
@@ -78,7 +92,14 @@ class GroupReport:
                     check(group.members, f"group {group.listed.group_id}")
             return groups
 
-        return await self._from_coordinators(ask)
+        found = await self._from_coordinators(ask)
+        self.denied = sorted(group.listed.group_id for groups in found.values() for group in groups if group.is_denied)
+        if self.denied:
+            self._gaps.note_denied(f"the group(s) {printable(first_names(self.denied))}", "Describe on the group")
+        elif await is_cluster_denied(self._gaps.cluster):
+            cause = "without Describe on the cluster, the user is not authorized to list them"
+            self._gaps.note("any groups that the user may not describe", cause)
+        return found
 
     async def summaries(
         self,
@@ -90,9 +111,10 @@ class GroupReport:
 
         `known_ends` supplies the end offsets in place of `end_offsets`.
         """
-        by_coordinator, unread = await self.fetched(), set[str]()
+        by_coordinator = await self.fetched()
+        unread = set(self.denied)
         for node, groups in by_coordinator.items():
-            sharing = [group for group in groups if group.listed.group_type == SHARE]
+            sharing = [group for group in groups if group.listed.group_type == SHARE and not group.is_denied]
             for first in range(0, len(sharing), GROUPS_PER_REQUEST):
                 batch = {group.listed.group_id: group for group in sharing[first : first + GROUPS_PER_REQUEST]}
                 ask = partial(positions_of, self._gaps.cluster, node, [*batch])
@@ -109,11 +131,16 @@ class GroupReport:
             unknown = [key for key in group.committed if ends.get(key, 0) is None]
             unknown += await self.unknown_shares(at for at in group.positions if not topics or at.topic in topics)
             self.note_deleted(summary.group_id, [key for key in group.committed if key in wanted and key not in ends])
+            reads_hidden_topic = group.members is ErrorCode.TOPIC_AUTHORIZATION_FAILED
+            if reads_hidden_topic:
+                cause = "they read a topic that the user is not authorized to describe, and which the lag omits"
+                self._gaps.note(f"the members of group {printable(summary.group_id)}", cause)
             reported.append(
                 ReportedGroup(
                     **{field.name: getattr(summary, field.name) for field in fields(summary)},
                     unknown=frozenset(topic for topic, _ in unknown),
                     has_offsets=summary.group_id not in unread,
+                    has_members=not (group.is_denied or reads_hidden_topic),
                 )
             )
         return reported
@@ -128,6 +155,12 @@ class GroupReport:
         if len(lacking) > len(unknown) and await self._gaps.note_missing_coordinators("share states", SHARES_TOPIC):
             return [*lacking]
         return unknown
+
+    async def note_without_offsets(self, group_ids: Sequence[str]) -> None:
+        """Add a gap for groups without a visible offset, if ACLs may be the reason."""
+        if group_ids and await may_have_authorizer(self._gaps.cluster):
+            cause = "there are none, or the user is not authorized to describe their topics"
+            self._gaps.note(f"any offsets of the group(s) {printable(first_names(group_ids))}", cause)
 
     def note_deleted(self, group_id: str, partitions: Collection[tuple[str, int]]) -> None:
         """Add a gap for the partitions that no longer exist, but in which a group has a committed offset."""

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.admin.reassignments import Move, list_reassignments
 from blumfeld.client.admin.topology import TopicPartition, by_topic, describe_brokers
-from blumfeld.client.errors import RequestFailed
+from blumfeld.client.errors import RequestFailed, naming_changes
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -85,25 +85,28 @@ async def set_throttle(
         await configs.describe(ConfigResourceType.TOPIC, min(unreadable))  # raises the reason
         lists = await _read_lists(configs, topics, unmarked)
     involved = {broker for move in copying.values() for broker in (*move.source, *move.target)}
-    for broker, rates in (await _read_rates(cluster, lists.values())).items():
-        if broker in involved:
-            changes: dict[str, str | None] = {}
-            for side, rate in rates.items():
-                changes |= dict.fromkeys(rate.notes)
-                changes[_NOTE.format(side, bytes_per_s, rate.standing or _NO_RATE)] = "true"
-                changes[_RATES[side]] = str(bytes_per_s)
-            await configs.change(ConfigResourceType.BROKER, str(broker), changes)
-    for topic, old in lists.items():
-        topic_moves = [(index, copying[TopicPartition(topic, index)]) for index in topics[topic]]
-        senders = [f"{index}:{broker}" for index, move in topic_moves for broker in move.source]
-        receivers = [f"{index}:{broker}" for index, move in topic_moves for broker in move.adding]
-        values = {
-            name: ",".join([*entries, _END, *old[name].standing])
-            for name, entries in zip(_LISTS, (senders, receivers), strict=True)
-            if _ALL not in old[name].standing
-        }
-        if values:
-            await configs.change(ConfigResourceType.TOPIC, topic, values)
+    with naming_changes("set the throttle of") as done:
+        for broker, rates in (await _read_rates(cluster, lists.values())).items():
+            if broker in involved:
+                changes: dict[str, str | None] = {}
+                for side, rate in rates.items():
+                    changes |= dict.fromkeys(rate.notes)
+                    changes[_NOTE.format(side, bytes_per_s, rate.standing or _NO_RATE)] = "true"
+                    changes[_RATES[side]] = str(bytes_per_s)
+                await configs.change(ConfigResourceType.BROKER, str(broker), changes)
+                done.append(f"broker {broker}")
+        for topic, old in lists.items():
+            topic_moves = [(index, copying[TopicPartition(topic, index)]) for index in topics[topic]]
+            senders = [f"{index}:{broker}" for index, move in topic_moves for broker in move.source]
+            receivers = [f"{index}:{broker}" for index, move in topic_moves for broker in move.adding]
+            values = {
+                name: ",".join([*entries, _END, *old[name].standing])
+                for name, entries in zip(_LISTS, (senders, receivers), strict=True)
+                if _ALL not in old[name].standing
+            }
+            if values:
+                await configs.change(ConfigResourceType.TOPIC, topic, values)
+                done.append(f"topic {topic}")
 
 
 async def remove_throttle(

@@ -10,8 +10,16 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from blumfeld.client.admin.group_report import GroupReport
+from blumfeld.client.admin.rights import may_have_authorizer
 from blumfeld.client.admin.topology import TopicPartition, by_topic, partition_states
-from blumfeld.client.admin.transactions import ActiveProducer, BlockedPartition, Transaction, Transactions
+from blumfeld.client.admin.transactions import (
+    MAY_BE_LIVE,
+    ActiveProducer,
+    BlockedPartition,
+    Transaction,
+    Transactions,
+    UnlistedTransaction,
+)
 from blumfeld.protocol.internal_topics import TRANSACTIONS_TOPIC
 
 if TYPE_CHECKING:
@@ -32,6 +40,16 @@ class TransactionReport(Transactions):
         )
         return sorted((each for listed in found.values() for each in listed), key=lambda each: each.name)
 
+    async def hanging(self, partitions: Collection[tuple[str, int]] | None = None) -> list[Transaction]:
+        found = await super().hanging(partitions)
+        for transaction in found:
+            self._note_if_unlisted(transaction)
+        return found
+
+    def _note_if_unlisted(self, transaction: Transaction) -> None:
+        if isinstance(transaction, UnlistedTransaction):
+            self._gaps.note(f"the transaction state of producer {transaction.producer_id}", MAY_BE_LIVE)
+
     async def producers(self, partitions: Collection[tuple[str, int]] | None = None) -> list[ActiveProducer]:
         return [each for found in (await self._by_partition(partitions)).values() for each in found or ()]
 
@@ -44,6 +62,10 @@ class TransactionReport(Transactions):
 
     async def blocked_partitions(self, transaction: Transaction) -> list[BlockedPartition]:
         """Return the partitions in which the transaction is open, each with the consumer groups that it blocks."""
+        self._note_if_unlisted(transaction)
+        if transaction.state == "Ongoing" and not transaction.partitions and await may_have_authorizer(self._cluster):
+            cause = "the user is not authorized to describe their topics"
+            self._gaps.note(f"the partitions of transaction {transaction.name}", cause)
         found = await self._by_partition(transaction.partitions)
         blocked = [BlockedPartition(*key, None, None) for key, producers in found.items() if producers is None]
         own = [
@@ -57,7 +79,7 @@ class TransactionReport(Transactions):
         committed = {group.listed.group_id: group.committed for each in fetched for group in each}
         for producer in own:
             waiting = None
-            if groups.is_complete:
+            if groups.is_complete and not groups.denied:
                 subject = f"the groups that wait in {producer.topic}-{producer.partition}"
                 waiting = await self._gaps.attempt(subject, partial(self.blocked_groups, producer, committed))
             blocked.append(BlockedPartition(producer.topic, producer.partition, producer.first_offset, waiting))
@@ -66,15 +88,20 @@ class TransactionReport(Transactions):
     async def _by_partition(
         self, partitions: Collection[tuple[str, int]] | None
     ) -> dict[TopicPartition, list[ActiveProducer] | None]:
+        denied: list[TopicPartition] = []
+
         async def ask(leader: int, led: list[TopicPartition]) -> dict[TopicPartition, list[ActiveProducer]]:
             found: dict[TopicPartition, list[ActiveProducer]] = {key: [] for key in led}
-            for producer in await self.describe_producers(leader, by_topic(led)):
+            for producer in await self.describe_producers(leader, by_topic(led), denied):
                 found[TopicPartition(producer.topic, producer.partition)].append(producer)
             return found
 
         if partitions is None:
             partitions = [*partition_states(await self._gaps.retry(self._cluster.metadata))]
-        return await self._gaps.from_leaders("the producers", partitions, ask, awaits_election=False)
+        answers = await self._gaps.from_leaders("the producers", partitions, ask, awaits_election=False)
+        if denied:
+            self._gaps.note_denied("the producers", "Read on the topic", denied)
+        return answers | dict.fromkeys(denied)
 
     async def _has_all_coordinators(self, suspects: Collection[ActiveProducer]) -> bool:
         for producer in sorted(suspects) if not self._is_listing_whole else ():

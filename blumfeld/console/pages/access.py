@@ -23,7 +23,7 @@ REASONS: Final = {
     ),
     ErrorCode.CLUSTER_AUTHORIZATION_FAILED: (
         "The console's user is not authorized to view this page. Add an ACL that grants Describe on the cluster to "
-        "the user that the console authenticates as."
+        "the user that the console authenticates as. Quotas need DescribeConfigs instead."
     ),
     ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED: (
         "Delegation tokens are disabled. Set delegation.token.secret.key on all nodes to enable them."

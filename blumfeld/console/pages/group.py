@@ -11,6 +11,7 @@ from blumfeld.client.admin.backlog import Backlog, Backlogs, next_record
 from blumfeld.client.admin.dead_letters import visible_queue_topic
 from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.admin.group_members import Group, Member, Partition, group, remove_member
+from blumfeld.client.admin.group_report import GroupReport
 from blumfeld.client.admin.lag import PartitionLag, reported_lags
 from blumfeld.client.admin.skipped_records import BLOCKING_STATES
 from blumfeld.client.groups import CLASSIC, SHARE
@@ -72,6 +73,8 @@ async def load_group(visit: Visit, name: str) -> GroupDetails:
         found = await gaps.retry(lambda: group(gaps.cluster, name))
         assignees = {row: member for member in found.members for row in member.assignment}
         lags, unknown = await reported_lags(gaps, name, found.kind)
+        if not lags and not gaps.has_failed:
+            await GroupReport(gaps).note_without_offsets([name])
         offsets = {(at.topic, at.partition): at for at in lags}
         backlogs = {} if found.kind == SHARE else await Backlogs(gaps.cluster).of(assignees, offsets)
         for key, backlog in backlogs.items():

@@ -19,6 +19,7 @@ from blumfeld.client.admin.group_offsets import (
     ShiftedBy,
     parse_topic_partitions,
 )
+from blumfeld.client.admin.rights import check_may_describe
 from blumfeld.client.admin.skipped_records import LATER_RECORD, preview_skips
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
 from blumfeld.config.durations import duration
@@ -179,6 +180,7 @@ async def delete(visit: Visit) -> Response:
     offsets = await _offsets(visit, name)
     if topic:
         if not await offsets.topics_with_offsets({topic: None}):
+            await check_may_describe(visit.cluster, topic)
             return visit.redirect(group_url(name), f"Nothing to delete: {name} has no offsets for {topic}.")
         await offsets.delete_offsets({topic: None})
         return visit.redirect(group_url(name), f"Deleted the offsets of {name} for {topic}.")

@@ -39,9 +39,9 @@ def group_type(group: Summary) -> str:
     return group.protocol or "offsets only"
 
 
-def group_status(group: Summary) -> texts.Status:
+def group_status(group: ReportedGroup) -> texts.Status:
     """Return a group's state, flagged as a warning if the group has lag but no members."""
-    is_abandoned = group.lag > 0 and not group.members
+    is_abandoned = group.lag > 0 and group.known_members == 0
     return texts.Status(int(is_abandoned), group.state)
 
 
@@ -57,8 +57,13 @@ async def groups(visit: Visit) -> Response:
     columns: tuple[Column[ReportedGroup], ...] = (
         Column("group", lambda group: group.group_id, link=lambda group: group_url(group.group_id)),
         Column("type", group_type),
-        Column("topics", lambda group: len(group.lags), texts.count, hint="number of topics with committed offsets"),
-        Column("members", lambda group: group.members, texts.count),
+        Column(
+            "topics",
+            lambda group: len(group.lags) if group.has_offsets else None,
+            texts.count,
+            hint="number of topics with committed offsets",
+        ),
+        Column("members", lambda group: group.known_members, texts.count),
         lag_column(ReportedGroup.known_lag, "number of records not yet consumed"),
         Column(
             "growth",

@@ -6,7 +6,13 @@ from starlette.responses import Response
 
 from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.admin.transaction_report import TransactionReport
-from blumfeld.client.admin.transactions import BlockedPartition, Transaction, Transactions
+from blumfeld.client.admin.transactions import (
+    MAY_BE_LIVE,
+    BlockedPartition,
+    Transaction,
+    Transactions,
+    UnlistedTransaction,
+)
 from blumfeld.console import texts
 from blumfeld.console.commands import command
 from blumfeld.console.page import Page
@@ -109,14 +115,16 @@ async def transaction(visit: Visit) -> Response:
             ),
         ),
     )
+    may_be_live = isinstance(found, UnlistedTransaction)
     return visit.render(
         "transaction.html",
+        may_be_live=may_be_live,
         found=found,
         open_s=_open_s(visit, found),
         held=Table(columns, held, visit.query),
         action=url("transactions", "transaction", **visit.query),
         # For a hanging transaction, the page aborts one partition, but the command would abort all of them.
-        command=command(visit, "transactions", found.name, "--abort") if found.transactional_id else "",
+        command=command(visit, "transactions", found.name, "--abort") if found.transactional_id or may_be_live else "",
     )
 
 
@@ -126,6 +134,8 @@ async def abort(visit: Visit) -> Response:
     found, _ = await _requested_transaction(visit)
     if not found.is_open:
         raise ValueError(f"nothing to abort: {found.name} has no open transaction")
+    if isinstance(found, UnlistedTransaction):
+        raise ValueError(f"the console does not abort transaction {found.name}: {MAY_BE_LIVE}")
     await Transactions(visit.cluster).abort(found)
     return visit.redirect("/transactions", f"Aborted transaction {found.name}.")
 
@@ -149,5 +159,8 @@ async def hanging(visit: Visit) -> Response:
         Column("partition", lambda row: row[2], texts.count),
         Column("open for", lambda row: _open_s(visit, row[0]), texts.duration),
     )
+    may_be_live = any(isinstance(transaction, UnlistedTransaction) for transaction, _, _ in found)
+    if may_be_live:
+        columns += (Column("state", lambda row: row[0].state),)
     visit.gaps += gaps.lines()
-    return visit.render("hanging.html", hanging=Table(columns, found, {}))
+    return visit.render("hanging.html", hanging=Table(columns, found, {}), may_be_live=may_be_live)

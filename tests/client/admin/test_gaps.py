@@ -159,7 +159,7 @@ def test_a_lookup_of_nothing_sends_no_request_and_so_cannot_leave_a_gap(kit):
     report, counts = TransactionReport(gaps), count_requests(gaps.cluster)
     assert kit.universe.run(report.producers([])) == []
     assert kit.universe.run(report.transactional_ids([])) == {}
-    assert kit.universe.run(report.blocked_partitions(SimpleNamespace(partitions=()))) == []
+    assert kit.universe.run(report.blocked_partitions(SimpleNamespace(state="Empty", partitions=()))) == []
     assert counts == {}
 
 
