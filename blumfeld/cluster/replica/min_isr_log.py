@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.cluster.controller.default_replication import FULL_FACTOR, TARGET_FACTOR
+from blumfeld.config.listeners import format_address
 from blumfeld.config.min_isr import MinIsr, command_options, min_isr_origin
 
 if TYPE_CHECKING:
@@ -80,6 +81,6 @@ class MinIsrLog:
             endpoint = next((other for other in listeners.values() if other is not endpoint), endpoint)
         options = ""
         if endpoint is not None:
-            host = f"[{endpoint.host}]" if ":" in endpoint.host else endpoint.host
-            options = command_options(f"{host}:{endpoint.port}", "FILE" if endpoint.security_protocol else None)
+            address = format_address(endpoint.host, endpoint.port)
+            options = command_options(address, "FILE" if endpoint.security_protocol else None)
         return MinIsr(partition.topic, partition.leader_state.min_in_sync, origin, options)
