@@ -22,6 +22,7 @@ import click
 from blumfeld.cli.registry.registry_options import RegistryOptions
 from blumfeld.client.admin.configs import ConfigResourceType
 from blumfeld.client.errors import ClientError, NodeConnectionError
+from blumfeld.config.listeners import format_host
 from blumfeld.env.threads import run_in_daemon_thread
 from blumfeld.launch.processes.registry_environment import URL_PROPERTY
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
@@ -117,7 +118,7 @@ def resolve_url(advertised: str, broker_host: str) -> str:
         raise UnusableRegistry(f"The broker config {URL_PROPERTY} is not one HTTP URL. Correct it, or use --registry.")
     with suppress(ValueError):
         host = broker_host if ip_address(host).is_unspecified else host
-    return f"{url.scheme}://{f'[{host}]' if ':' in host else host}{f':{port}' if port else ''}{url.path}"
+    return f"{url.scheme}://{format_host(host)}{f':{port}' if port else ''}{url.path}"
 
 
 async def _is_same_cluster(cluster: ClusterClient, metadata: MetadataResponse, identity: object) -> bool:
