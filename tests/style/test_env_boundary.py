@@ -43,6 +43,7 @@ _PURE = {
     "difflib",
     "enum",
     "errno",
+    "fractions",
     "functools",
     "hashlib",
     "heapq",

@@ -6,13 +6,13 @@ import re
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from itertools import count
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 
 import click
 
 from blumfeld.launch.security.acl_options import parse_rules
 from blumfeld.node.cluster_security import NODES
-from blumfeld.security.acls import WILDCARD, AclBinding, Operation, Permission, ResourceType
+from blumfeld.security.acls import WILDCARD, Acl, AclBinding, Operation, Permission, ResourceType
 from blumfeld.security.authorizer import AclIndex
 
 _PLAIN_NAME: Final = r"(?a)\w[\w.@-]*"
@@ -39,7 +39,7 @@ def advise_user(acls: Iterable[str], topics: Sequence[str]) -> UserAdvice:
     names = [name for name in by_user if name != NODES and re.fullmatch(_PLAIN_NAME, name)]
     new_name = next(name for number in count() if (name := f"admin{number or ''}") not in by_user)
     for name in (*names, new_name):
-        index = AclIndex([*shared, *by_user.get(name, ())])
+        index = AclIndex(cast("list[Acl]", shared + by_user.get(name, [])))  # the index only reads the fields
         if all(index.allows(operation, ResourceType.TOPIC, topic) for topic in topics for operation in _OPERATIONS):
             return UserAdvice(name)
     # No further rule overrides a denial.
