@@ -134,18 +134,20 @@ def _create_services(
         from blumfeld.cli.servers.up_services import create_console
 
         console = create_console(options.console_at, security, registry, options.make_temp_dir)
-    notes = _new_data_notes(options.data, resolved) if options.data is not None and options.plan_file is None else ()
+    notes = _new_data_notes(options.data, resolved) if resolved.config.keeps_data and options.plan_file is None else ()
     is_inspected = options.inspection_port or console is not None
     return resolved, Services(security, registry, seed, console, notes, is_inspected=is_inspected)
 
 
-def _new_data_notes(data: str, resolved: Resolved) -> tuple[str, ...]:
-    """Return a banner line if no node has stored anything in `data`, because a mistyped path looks like lost data."""
+def _new_data_notes(data: str | None, resolved: Resolved) -> tuple[str, ...]:
+    """Return a banner line if no node has stored anything, because a mistyped path looks like lost data."""
     directories = (*resolved.config.log_dirs, *(node.directory for node in resolved.plan.nodes))
     if any(directory and is_log_directory(directory) for directory in directories):
         return ()
     created = "node" if resolved.cluster_directory is None else "cluster"  # such a node may join other nodes
-    return (f"  new {created}  {os.path.abspath(data)} held no data; if you expected existing topics, check --data",)
+    setting, paths = ("log.dirs", resolved.config.log_dirs) if data is None else ("--data", [data])
+    place = ", ".join(map(os.path.abspath, paths))
+    return (f"  new {created}  {place} held no data; if you expected existing topics, check {setting}",)
 
 
 def _run_nodes(options: UpOptions, resolved: Resolved, services: Services, recorder: Recorder | None) -> int:

@@ -46,3 +46,19 @@ def test_each_broker_gets_its_own_control_port(port: int, expected: list[int]):
     assert [resolve_planned(plan, n, StartOptions(), {}).config.int(CONTROL_PORT) for n in (1, 2)] == expected
     alone = resolve_planned(plan, 2, StartOptions(settings=(f"{CONTROL_PORT}={port}",)), {}, is_new_start=True)
     assert alone.config.int(CONTROL_PORT) == port
+
+
+@pytest.mark.slow
+def test_only_the_first_start_of_a_properties_file_reports_empty_log_directories(tmp_path: Path):
+    config = tmp_path / "node.properties"
+    config.write_text(f"log.dirs={(tmp_path / 'logs').as_posix()}")
+    for name in "first", "second":
+        arguments = ["up", "--config", str(config), "--port", "0"]
+        process = BrokerProcess(arguments, ready_file=str(tmp_path / "ready"), log_file=str(tmp_path / name))
+        process.start()
+        try:
+            process.wait_ready(60)
+        finally:
+            process.stop()
+    assert f"{tmp_path / 'logs'} held no data" in (tmp_path / "first").read_text()
+    assert "held no data" not in (tmp_path / "second").read_text()
