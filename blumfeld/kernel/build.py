@@ -21,11 +21,10 @@ _KERNEL = Path(__file__).absolute().parent
 _PACKAGE = _KERNEL.parent
 _NAMING = runpy.run_path(str(_KERNEL / "naming.py"))
 _LIBRARY: str = _NAMING["REQUEST_PATH_LIBRARY"]
-_OPTIMIZATION = os.environ.get("MYPYC_OPT_LEVEL") or "2"
+_OPTIMIZATION = os.environ.get("MYPYC_OPT_LEVEL") or "quick"
 # Without site-packages, the generated code does not depend on the packages that happen to be installed.
 _SETUP = """
-import os, sys
-from concurrent.futures import ThreadPoolExecutor
+import os, runpy, sys
 from mypyc.build import mypycify
 from setuptools import setup
 from setuptools.command.build_ext import build_ext
@@ -33,22 +32,14 @@ from setuptools.command.build_ext import build_ext
 class ParallelBuild(build_ext):
     # build_ext's own --parallel runs one compiler per extension, and all modules are in one extension.
     def build_extensions(self):
-        compile_files = self.compiler.compile
-        compile_files([])  # MSVC initializes itself on first use, which is not thread-safe
-        processors = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-
-        def compile_in_pool(sources, **options):
-            largest_first = sorted(sources, key=os.path.getsize, reverse=True)
-            with ThreadPoolExecutor(min(processors, 8)) as pool:  # the limit bounds the memory use
-                return list(pool.map(lambda source: compile_files([source], **options)[0], largest_first))
-
-        self.compiler.compile = compile_in_pool
+        self.compiler.compile = runpy.run_path(c_compiler)["parallel_compile"](self.compiler, level)
         super().build_extensions()
 
-level, group, *files = sys.argv[1:]
+c_compiler, level, group, *files = sys.argv[1:]
+opt_level = "2" if level == "quick" else level or "0"
 options = ["--config-file=", "--no-site-packages", "--ignore-missing-imports", "--follow-imports=silent"]
 extensions = mypycify(
-    [*options, *files], opt_level=level or "0", debug_level="0", group_name=group, multi_file=len(files) > 1
+    [*options, *files], opt_level=opt_level, debug_level="0", group_name=group, multi_file=len(files) > 1
 )
 extensions = [extension for extension in extensions if extension.name in (group, f"{group}__mypyc")]
 for extension in extensions:
@@ -94,7 +85,7 @@ def compile_kernel(scratch: Path) -> list[Path]:
     (package.parent / "__init__.py").touch()
     (package / "__init__.py").touch()
     source = shutil.copyfile(_KERNEL / "source.py", package / f"{name}.py")
-    _run_python(scratch, _SETUP, _OPTIMIZATION, f"blumfeld.kernel.{name}", _path(f"blumfeld.kernel.{name}"))
+    _run_mypyc(scratch, _OPTIMIZATION, f"blumfeld.kernel.{name}", _path(f"blumfeld.kernel.{name}"))
     source.unlink()
     _run_python(scratch, f"import blumfeld.kernel.{name}")
     return sorted(package.glob(f"{name}*"))
@@ -116,7 +107,7 @@ def compile_request_path(
         for_checkout: Whether an edit of any module of the package invalidates the library, which contains constants and
             types from the modules that it imports. A wheel starts sooner because it checks only the compiled modules.
         only: Compile only the kernel, the generated codecs and the modules whose names have one of these prefixes.
-        optimization: The C compiler's level. With None, stop after generating C code, and return no files.
+        optimization: The C compiler's level, or `quick`. With None, only generate C code, and return no files.
 
     Raises:
         CompilationFailed: A step failed. The message contains its output.
@@ -138,7 +129,7 @@ def compile_request_path(
     replaced = {**generated, _LIBRARY: entry_point, "blumfeld.__init__": "__version__: str\n"}
     for name, text in replaced.items():
         (scratch / _path(name)).write_text(text, encoding="utf-8")
-    _run_python(scratch, _SETUP, optimization or "", _LIBRARY, *map(_path, [_LIBRARY, *modules]))
+    _run_mypyc(scratch, optimization or "", _LIBRARY, *map(_path, [_LIBRARY, *modules]))
     if optimization is None:
         return []
     shutil.copyfile(_PACKAGE / "__init__.py", package / "__init__.py")
@@ -152,6 +143,10 @@ def compile_request_path(
 
 def _path(module: str) -> str:
     return module.replace(".", "/") + ".py"
+
+
+def _run_mypyc(directory: Path, level: str, group: str, *files: str) -> None:
+    _run_python(directory, _SETUP, str(_KERNEL / "c_compiler.py"), level, group, *files)
 
 
 def _run_python(directory: Path, script: str, *arguments: str) -> str:
@@ -183,7 +178,8 @@ def main() -> None:
     parser.add_argument("--request-path", action="store_true", help="compile the modules in request_path.txt")
     group = parser.add_argument_group("options for --request-path, which keeps its files in build/request-path")
     group.add_argument("--check", action="store_true", help="report mypyc's errors, and do not run the C compiler")
-    group.add_argument("-O", dest="level", choices=["0", "1", "2", "3"], default=_OPTIMIZATION, help="0 builds fastest")
+    levels = ["quick", "0", "1", "2", "3"]
+    group.add_argument("-O", dest="level", choices=levels, default=_OPTIMIZATION, help="0 builds fastest")
     group.add_argument("--only", nargs="+", default=[""], metavar="PREFIX", help="for example blumfeld.storage")
     options = parser.parse_args()
     if not options.request_path:
