@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from blumfeld.client.admin.gaps import LAST_REQUEST_TIMEOUT_MS, first_names
 from blumfeld.client.admin.rights import denied_topics, hidden_topics_of, is_cluster_denied, may_have_authorizer
 from blumfeld.client.errors import ClientError, NodeConnectionError
+from blumfeld.protocol.errors import ProtocolError
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -33,7 +34,7 @@ async def warn_of_hidden_topics(cluster: ClusterClient) -> None:
     once = cluster.with_timeouts(0, LAST_REQUEST_TIMEOUT_MS)
 
     async def ask(broker: int) -> None:
-        with suppress(ClientError, NodeConnectionError):
+        with suppress(ClientError, NodeConnectionError, ProtocolError):
             hidden.update(await hidden_topics_of(once, broker))
 
     with suppress(ClientError, NodeConnectionError):  # an outage must not stop the command that repairs it
