@@ -30,11 +30,13 @@ RUN form=${BLUMFELD_KERNEL:-unset}; \
 RUN [ "$(cat form)" = interpreted ] \
     || { apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev; } \
     || echo "Cannot install a C compiler: Blumfeld will process records in pure Python."
-COPY pyproject.toml hatch_build.py README.md LICENSE ./
+COPY pyproject.toml constraints.txt hatch_build.py README.md LICENSE ./
 COPY blumfeld ./blumfeld
+# Published images set 2, which takes longer to build and makes the compiled form a little faster.
+ARG MYPYC_OPT_LEVEL=quick
 RUN pip_install() { \
         BLUMFELD_KERNEL=$1 BLUMFELD_REQUEST_PATH=$2 \
-            pip install --no-cache-dir --prefix=/install '.[oauth,patterns,schemas,tls]'; \
+            pip install --no-cache-dir --prefix=/install --constraint constraints.txt '.[oauth,patterns,schemas,tls]'; \
     }; \
     form=$(cat form); \
     if [ "$form" = compiled ]; then \

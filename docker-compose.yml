@@ -28,9 +28,10 @@ services:
     build:
       context: .
       args:
-        # `BLUMFELD_KERNEL=plain docker compose up --build` takes minutes less to build, but the brokers are slower.
+        # `BLUMFELD_KERNEL=plain docker compose up --build` builds sooner, but the brokers are slower.
         BLUMFELD_REQUEST_PATH: ${BLUMFELD_REQUEST_PATH:-unset}
         BLUMFELD_KERNEL: ${BLUMFELD_KERNEL:-unset}
+        MYPYC_OPT_LEVEL: "${MYPYC_OPT_LEVEL:-quick}"
     pull_policy: build
     hostname: broker-1
     ports: ["${BLUMFELD_PORT_PREFIX:-0}19092:9094"]

@@ -32,6 +32,7 @@ apt_get() { echo apt-get; }
 command() { $HAS_COMPILER; }
 ls() { :; }
 pip() {
+    echo "level=$MYPYC_OPT_LEVEL $*" >> pip.log
     /bin/sh -c 'echo "pip kernel=$BLUMFELD_KERNEL request_path=$BLUMFELD_REQUEST_PATH"'
     case $FAILING in
         everything) false ;;
@@ -98,3 +99,19 @@ def test_failed_compilation_is_an_error_if_the_compiled_form_was_requested(name:
 def test_default_form_applies_unless_a_variable_is_set(kernel: str, form: str, tmp_path: Path) -> None:
     done = build({"DEFAULT_FORM": "plain", "BLUMFELD_KERNEL": kernel}, True, tmp_path)
     assert (done.returncode, done.stdout.splitlines()[-1]) == (0, f"pip kernel={form} request_path=")
+
+
+@pytest.mark.parametrize(("given", "level"), [({}, "quick"), ({"MYPYC_OPT_LEVEL": "2"}, "2")])
+def test_the_optimization_level_reaches_pip(given: dict[str, str], level: str, tmp_path: Path) -> None:
+    from_compose = compose_services(ROOT / "docker-compose.yml", given)["broker-1"]["build"]["args"]
+    for arguments in (given, from_compose):
+        build(arguments, True, tmp_path)
+        assert (tmp_path / "pip.log").read_text().splitlines()[-1].startswith(f"level={level} ")
+
+
+def test_the_build_and_its_fallback_install_the_pinned_versions(tmp_path: Path) -> None:
+    build({}, True, tmp_path, "request_path")
+    first, fallback = (tmp_path / "pip.log").read_text().splitlines()
+    assert "--constraint constraints.txt" in first
+    assert "--constraint constraints.txt" in fallback
+    assert any("constraints.txt" in text.split() for name, text in dockerfile() if name == "COPY")
