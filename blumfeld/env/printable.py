@@ -1,4 +1,4 @@
-"""Escape the control characters in text that users choose, such as keys, headers and IDs.
+"""Escape the control characters in text that users choose, such as keys, headers and IDs, and print warnings.
 
 Invariant: after `escape_terminal_output`, nothing that is written to `sys.stdout` or `sys.stderr` can control a
 terminal, so commands and loggers need not escape their output. Pipes and files get the text unchanged. Code that draws
@@ -30,6 +30,13 @@ def quote(word: str) -> str:
         return shlex.quote(word)
     data = word.encode(errors="surrogateescape")
     return "$'" + "".join(chr(b) if 32 <= b < 127 and b not in b"'\\!" else f"\\x{b:02x}" for b in data) + "'"
+
+
+def warn(text: str) -> None:
+    """Print a warning to standard error. Commands that relay a broker's warnings find them by the prefix."""
+    import click
+
+    click.echo(f"Warning: {text}", err=True)
 
 
 class EscapingStream:

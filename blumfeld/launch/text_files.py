@@ -14,13 +14,6 @@ from blumfeld.config.properties import decode
 MAX_FILE_BYTES: Final = 16 << 20
 
 
-def print_warning(text: str) -> None:
-    """Print a warning about the contents of a file on standard error."""
-    import click
-
-    click.echo(f"Warning: {text}", err=True)
-
-
 def read_text_file(path: str | os.PathLike[str]) -> str:
     """Return the text of a file in UTF-8 (with or without a byte-order mark), UTF-16 or Latin-1.
 

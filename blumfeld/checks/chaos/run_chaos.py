@@ -21,6 +21,7 @@ import click
 
 from blumfeld.checks.chaos import chaos, chaos_shrink
 from blumfeld.control.evidence.chaos_plan import ChaosPlan
+from blumfeld.env.printable import warn
 
 if TYPE_CHECKING:
     from blumfeld.checks.chaos.explanations import Analysis
@@ -144,7 +145,7 @@ class RunChaos:
             return
         dropped = report["count"] - len(report["faults"])
         if dropped:
-            click.echo(f"Warning: the brokers no longer had their oldest {dropped} fault(s) for the log.", err=True)
+            warn(f"the brokers no longer had their oldest {dropped} fault(s) for the log.")
         report |= {
             "count": len(self._faults) + dropped,
             "faults": self._faults,

@@ -13,6 +13,7 @@ from blumfeld.cli.admin.config_units import without_unit
 from blumfeld.cli.common.option_values import parse_pair
 from blumfeld.client.admin.configs import ConfigEntry, ConfigResourceType, Configs, ConfigSource
 from blumfeld.client.errors import RequestFailed
+from blumfeld.env.printable import warn
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -103,7 +104,7 @@ def warn_of_unknown_names(names: Iterable[str], known: Collection[str], owner: C
     for name in names:
         if name not in known and not _may_be_unlisted(name, owner):
             hint = "".join(f" Did you mean {match}?" for match in get_close_matches(name, known, n=1))
-            click.echo(f"Warning: {name} is not a known {owner.name.lower()} config.{hint}", err=True)
+            warn(f"{name} is not a known {owner.name.lower()} config.{hint}")
 
 
 def _may_be_unlisted(name: str, owner: ConfigResourceType) -> bool:

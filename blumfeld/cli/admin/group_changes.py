@@ -40,6 +40,7 @@ from blumfeld.client.errors import naming_changes
 from blumfeld.client.groups import STREAMS
 from blumfeld.config import durations
 from blumfeld.env import times
+from blumfeld.env.printable import warn
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -236,7 +237,7 @@ async def change_group(
     moves = await offsets.plan(_DESTINATIONS[target](saved or changes[target], cluster.env.clock.time_ms()), topics)
     for move in moves:
         if move.warning:
-            click.echo(f"Warning: {move.warning}", err=True)
+            warn(move.warning)
     if changes["execute"]:
         await offsets.reset(moves)
         await _delete_topics(cluster, internal, after=f"reset the offsets of group {group}")
@@ -294,7 +295,7 @@ async def _delete(cluster: ClusterClient, offsets: GroupOffsets, group: str, top
     await offsets.delete_offsets(topics)
     denied = await denied_topics(cluster, topics.keys() - found)
     for topic in denied:
-        click.echo(f"Warning: no offsets of {topic} were deleted: the user is not authorized to describe it.", err=True)
+        warn(f"no offsets of {topic} were deleted: the user is not authorized to describe it.")
     for topic in sorted(topics.keys() - {*found, *denied}):
         click.echo(f"Nothing to delete: group {group} has no offsets in the selected partitions of {topic}.", err=True)
     return f"Deleted the offsets of group {group} for {', '.join(found)}" if found else ""
@@ -316,7 +317,7 @@ async def _export(cluster: ClusterClient, offsets: GroupOffsets, group: str, top
         )
     for topic in sorted(set(topics or ()) - {topic for topic, _ in current}):
         visible = await _if_visible(cluster)
-        click.echo(f"Warning: group {group} has no offsets{visible} in the selected partitions of {topic}.", err=True)
+        warn(f"group {group} has no offsets{visible} in the selected partitions of {topic}.")
     click.echo(format_offsets(current), nl=False)
 
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import re
-import sys
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from blumfeld.client.admin.gaps import LAST_REQUEST_TIMEOUT_MS, first_names
 from blumfeld.client.admin.rights import denied_topics, hidden_topics_of, is_cluster_denied, may_have_authorizer
 from blumfeld.client.errors import ClientError, NodeConnectionError
+from blumfeld.env.printable import warn
 from blumfeld.protocol.errors import ProtocolError
 
 if TYPE_CHECKING:
@@ -20,13 +20,13 @@ if TYPE_CHECKING:
 async def warn_if_denied(cluster: ClusterClient, pattern: str) -> None:
     """Warn if a pattern that has matched nothing is the name of a topic that the user may not describe."""
     if re.fullmatch(r"[\w.-]{1,249}", pattern) and await denied_topics(cluster, [pattern]):
-        _warn(f"topic {pattern} may exist, but the user is not authorized to describe it.")
+        warn(f"topic {pattern} may exist, but the user is not authorized to describe it.")
 
 
 async def warn_of_hidden_topics(cluster: ClusterClient) -> None:
     """Warn if a command that applies to all topics cannot see all of them."""
     if await is_cluster_denied(cluster):
-        _warn("the command omits any topics that the user is not authorized to describe.")
+        warn("the command omits any topics that the user is not authorized to describe.")
         return
     if not await may_have_authorizer(cluster):
         return
@@ -41,9 +41,4 @@ async def warn_of_hidden_topics(cluster: ClusterClient) -> None:
         await asyncio.gather(*(ask(broker.node_id) for broker in (await once.metadata([])).brokers))
     if hidden:
         names = first_names(sorted(hidden))
-        _warn(f"the command omits the topics that the user is not authorized to describe: {names}.")
-
-
-def _warn(text: str) -> None:
-    if sys.stderr is not None:  # after `2>&-`, `print` would write into the report
-        print(f"Warning: {text}", file=sys.stderr)
+        warn(f"the command omits the topics that the user is not authorized to describe: {names}.")

@@ -25,6 +25,7 @@ from blumfeld.client.admin.rebalancing import (
 )
 from blumfeld.client.admin.throttles import Removed, remove_throttle, set_throttle
 from blumfeld.client.errors import ClientError, NodeConnectionError
+from blumfeld.env.printable import warn
 
 if TYPE_CHECKING:
     from blumfeld.client.admin.topology import TopicPartition
@@ -44,7 +45,7 @@ def parse_rate(text: str) -> int:
         raise click.BadParameter(f"{text!r} is not a positive number of bytes per second, such as 500000 or 10M")
     rate = int(found[1]) * _UNITS[found[2] or ""]
     if re.search("[KMG]B$", text.upper()):
-        click.echo(f"Warning: {text} is read as {found[1]}{found[2]}iB, which is {rate} bytes per second.", err=True)
+        warn(f"{text} is read as {found[1]}{found[2]}iB, which is {rate} bytes per second.")
     return rate
 
 
@@ -219,7 +220,7 @@ class ReassignmentPlan:
         except (ClientError, NodeConnectionError) as error:
             if is_required or has_removed:
                 raise
-            click.echo(f"Warning: could not remove the throttles of earlier reassignments: {error}", err=True)
+            warn(f"could not remove the throttles of earlier reassignments: {error}")
 
     def _bytes_to_copy(self, partition: TopicPartition) -> int | None:
         copies = len(self.moves[partition].adding)

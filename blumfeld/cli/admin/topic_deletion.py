@@ -9,6 +9,7 @@ import click
 
 from blumfeld.cli.common.exits import interruptible
 from blumfeld.client.admin.essential_topics import deletion_warning
+from blumfeld.env.printable import warn
 
 
 def confirm_deletion(topics: Iterable[str], *, may_ask: bool = True, verb: str = "Delete") -> bool:
@@ -18,7 +19,7 @@ def confirm_deletion(topics: Iterable[str], *, may_ask: bool = True, verb: str =
     """
     warnings = {topic: text for topic in topics if (text := deletion_warning(topic))}
     for text in warnings.values():
-        click.echo(f"Warning: {text}", err=True)
+        warn(text)
     if not (warnings and may_ask and sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty()):
         return True
     try:

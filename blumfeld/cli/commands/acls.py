@@ -10,11 +10,12 @@ from typing import Any
 import click
 
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
-from blumfeld.cli.common.output import json_option, show, warn
+from blumfeld.cli.common.output import json_option, show
 from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option
 from blumfeld.client.admin.acl_selection import AclSelection
 from blumfeld.client.admin.acls import create_acls, delete_acls, describe_remaining_grants, list_acls
 from blumfeld.client.cluster import ClusterClient
+from blumfeld.env.printable import warn
 from blumfeld.launch.security.acl_options import acl_options, read_selection
 from blumfeld.security.acls import AclBinding, Permission
 
@@ -121,10 +122,9 @@ async def remove(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
     if not removed:
         click.echo("No matching ACLs found.", err=True)
     elif denied and not (selection.denied or selection.deny_hosts):
-        click.echo(
-            f"Warning: deny ACLs of {', '.join(denied)} were removed, which can grant access. To remove only allow "
-            "ACLs, use --allow-principal.",
-            err=True,
+        warn(
+            f"deny ACLs of {', '.join(denied)} were removed, which can grant access. To remove only allow "
+            "ACLs, use --allow-principal."
         )
     if remaining := await describe_remaining_grants(cluster, filters, removed):
         warn(remaining)
@@ -139,7 +139,7 @@ def _selected(options: dict[str, Any]) -> Iterator[AclSelection]:
     except ValueError as error:
         raise click.UsageError(str(error)) from error
     for warning in selection.warnings():
-        click.echo(f"Warning: {warning}", err=True)
+        warn(warning)
 
 
 def _show(rules: Iterable[AclBinding], *, as_json: bool, empty_message: str = "") -> None:

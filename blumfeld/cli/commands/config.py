@@ -16,6 +16,7 @@ from blumfeld.cli.common.output import json_option, show
 from blumfeld.cli.servers import broker_options
 from blumfeld.cli.servers.broker_options import complete_properties
 from blumfeld.cli.servers.startup_errors import report_startup_errors
+from blumfeld.env.printable import warn
 
 
 @click.command("config")
@@ -98,7 +99,7 @@ def command(
         )
     if list_all:
         for flag in _other_options(click.get_current_context(), ("names", "list_all", "as_json")):
-            click.echo(f"Warning: {flag} has no effect with --list, which shows the built-in defaults.", err=True)
+            warn(f"{flag} has no effect with --list, which shows the built-in defaults.")
         show(
             [
                 (option.name, option.type.name.lower(), format_value(option, option.default) or "", option.text)
@@ -116,7 +117,7 @@ def command(
     with report_startup_errors():
         config = resolve(request.with_brokers(node_ids, ports), os.environ, node_id=node, dry=True).config
     for warning in (*config.warnings, *config_warnings(config)):
-        click.echo(f"Warning: {warning}", err=True)
+        warn(warning)
     if names and not as_json:
         for name in names:
             click.echo(describe_option(BROKER_OPTIONS[name]))

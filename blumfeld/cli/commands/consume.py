@@ -10,7 +10,6 @@ import click
 
 from blumfeld.cli.commands.completion import complete_groups, complete_topics
 from blumfeld.cli.common.option_values import parse_escapes, parse_timestamp
-from blumfeld.cli.common.output import warn
 from blumfeld.cli.common.session import client_command, expect_signal
 from blumfeld.cli.records.consume_options import ConsumeOptions
 from blumfeld.cli.records.record_output import FIELDS, RecordPrinter, parse_template
@@ -21,6 +20,7 @@ from blumfeld.cli.registry.registry_options import registry_options
 from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.filters import Filter
+from blumfeld.env.printable import warn
 
 
 def parse_offset_ranges(given: str) -> dict[int, range]:

@@ -31,6 +31,7 @@ from blumfeld.client.admin.topology import describe_brokers, unregister_broker
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError, NodeConnectionError, RequestFailed, naming_changes
 from blumfeld.cluster.metadata.features import KRAFT_VERSION
+from blumfeld.env.printable import warn
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.recovery.node_removal import check_node, remove_node
@@ -116,7 +117,7 @@ async def command(
         )
         if execute:
             raise click.ClickException(f"{text}\nNothing was changed.")
-        click.echo(f"Warning: {text}", err=True)
+        warn(text)
     if execute:
         await plan.start(throttle)
         await _elect_unclean(cluster, {key: plan.moves[key].target for key in offline})
@@ -165,7 +166,7 @@ async def command(
         text = f"Broker {broker} holds topics that the user is not authorized to describe: {first_names(hidden)}."
         if execute:
             raise click.ClickException(f"{text}\nMoved only the {len(plan.moves)} partition(s) of the plan. {steps[0]}")
-        click.echo(f"Warning: {text} The plan omits them.", err=True)
+        warn(f"{text} The plan omits them.")
     if as_json:
         return
     replicas = "replicas of visible topics" if hidden is None else "replicas"
@@ -190,10 +191,9 @@ async def _hidden_topics(cluster: ClusterClient, broker: int, *, is_running: boo
             return await hidden_topics_of(cluster, broker)
         except (ClientError, NodeConnectionError) as error:
             cause = str(error).rstrip(".")
-    click.echo(
-        f"Warning: cannot check whether broker {broker} holds topics that the user is not authorized to describe: "
-        f"{cause}. Keep its data unless the user may describe all topics.",
-        err=True,
+    warn(
+        f"cannot check whether broker {broker} holds topics that the user is not authorized to describe: "
+        f"{cause}. Keep its data unless the user may describe all topics."
     )
     return None
 

@@ -15,6 +15,7 @@ from blumfeld.cli.common.exits import OutputFailed
 from blumfeld.cli.common.progress import BYTES, ProgressBar
 from blumfeld.env import paths
 from blumfeld.env.disk import RealDisk
+from blumfeld.env.printable import warn
 from blumfeld.recovery.log_files import Item, NotALogFileError, UnreadableFileError, read
 
 _MAX_SHOWN_BYTES = 200
@@ -47,9 +48,9 @@ def command(files: tuple[str, ...], records: bool, values: str, verifying: bool,
       blumfeld dump-log --verify ./data
     """
     if verifying and records:
-        click.echo("Warning: --records has no effect with --verify, which prints only problems.", err=True)
+        warn("--records has no effect with --verify, which prints only problems.")
     if values != "text" and not records:
-        click.echo("Warning: --values has no effect without --records.", err=True)
+        warn("--values has no effect without --records.")
     if verifying:
         _verify(list(files), as_json)
         return
@@ -92,7 +93,7 @@ def _dump_directory(directory: str, records: bool, values: str, as_json: bool) -
         hint = f". Its subdirectories include {examples}" if directories else ""
         raise UnreadableFileError(f"No log files found in {directory}{hint}")
     if directories:
-        click.echo(f"Warning: subdirectories such as {examples} are printed only if you give their paths.", err=True)
+        warn(f"subdirectories such as {examples} are printed only if you give their paths.")
 
 
 def _dump(path: str, records: bool, values: str, as_json: bool) -> None:
@@ -124,7 +125,7 @@ def _verify(files: list[str], as_json: bool) -> None:
         sys.exit(1)
     for path in map(Path, files):
         if path.is_dir() and not any({".log", ".checkpoint"} & set(file.suffixes) for file in path.rglob("*")):
-            click.echo(f"Warning: {path} has no records to verify.", err=True)
+            warn(f"{path} has no records to verify.")
     if not as_json:
         click.echo("No problems found.")
 

@@ -19,6 +19,7 @@ from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.client.admin.placement import Assignment, NotEnoughBrokers, rebalance
 from blumfeld.client.admin.rebalancing import Layout, read_layout
 from blumfeld.client.cluster import ClusterClient
+from blumfeld.env.printable import warn
 
 _EXCLUSIVE: Final = {
     "show_list": ("cancel", "wait", "execute", "no_wait", "throttle", "timeout_s", "brokers", "replicas", "factor"),
@@ -152,7 +153,7 @@ async def command(
         )
         if execute:
             raise click.ClickException(text)
-        click.echo(f"Warning: {text}", err=True)
+        warn(text)
 
 
 def _check_options(context: click.Context) -> None:

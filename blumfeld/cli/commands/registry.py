@@ -30,6 +30,7 @@ from blumfeld.client.cluster import ClusterClient, parse_servers
 from blumfeld.client.errors import ClientError, NoBroker, NodeConnectionError, RequestFailed
 from blumfeld.env.environment import Env
 from blumfeld.env.platform import system
+from blumfeld.env.printable import warn
 from blumfeld.launch.healthcheck import READY_FILE
 from blumfeld.launch.log_handler import ServerLogHandler
 from blumfeld.launch.processes.console import HOST, is_loopback, open_socket, url_of
@@ -235,7 +236,7 @@ def _find_cluster(
     in_file = read_bootstrap_servers(command_config)
     if in_file and is_given("command_config") and not is_generated(command_config):
         if is_given("ready_files"):
-            click.echo(f"Warning: using {in_file} from {command_config}, not --ready-file.", err=True)
+            warn(f"using {in_file} from {command_config}, not --ready-file.")
         warn_of_two_clusters()
         return in_file, command_config
     is_ready_file_given = is_given("ready_files")
@@ -308,9 +309,9 @@ def _listen(host: str | None, port: int | None, listener: Listener | None, descr
 
 def _warn(unused: Sequence[str], *, is_open: bool) -> None:
     if unused:
-        click.echo(f"Warning: ignoring unsupported variables: {', '.join(unused)}", err=True)
+        warn(f"ignoring unsupported variables: {', '.join(unused)}")
     if is_open:
-        click.echo(f"Warning: other machines can change schemas without authentication. Set ${PASSWORD}.", err=True)
+        warn(f"other machines can change schemas without authentication. Set ${PASSWORD}.")
 
 
 async def _run(

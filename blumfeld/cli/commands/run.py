@@ -30,6 +30,7 @@ from blumfeld.cli.servers.temporary_broker import (
     show_variable_warnings,
 )
 from blumfeld.env.platform import system
+from blumfeld.env.printable import warn
 from blumfeld.launch.processes.command_environment import command_environment
 
 SETTINGS_TAIL_LINES: Final = 200
@@ -143,7 +144,7 @@ def _run(
         code = forwarder.run(words, environment)
         if not up_process.process.is_running and not up_process.is_stopped_on_request:
             exit_code = up_process.process.exit_code
-            click.echo(f"Warning: the broker exited with code {exit_code} before the command finished:", err=True)
+            warn(f"the broker exited with code {exit_code} before the command finished:")
             click.echo(up_process.process.tail(), err=True)
         elif code != 0:
             _show_warnings(up_process.process.log_file)

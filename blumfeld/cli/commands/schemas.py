@@ -17,6 +17,7 @@ from blumfeld.cli.common.output import json_option, show
 from blumfeld.cli.registry.registry_session import connection_options, registry_command
 from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.console.schema_text import readable_text, reference_lines
+from blumfeld.env.printable import warn
 from blumfeld.schemas.limits import MAX_SCHEMA_CHARS
 from blumfeld.schemas.registry_client import RegisteredSchema, RegistryClient, RegistryError
 from blumfeld.schemas.serde import guess_schema_type
@@ -223,7 +224,7 @@ def check(client: RegistryClient, subject: str, as_json: bool, **source: Any) ->
         _reject(subject, reasons, as_json)
     has_versions = bool(_live_versions(client, subject))
     if not has_versions:
-        click.echo(f"Warning: {subject} has no versions to compare the schema with.", err=True)
+        warn(f"{subject} has no versions to compare the schema with.")
     if as_json:
         _print_json(subject=subject, compatible=True, reasons=[])
     elif has_versions:
@@ -360,7 +361,7 @@ def _confirm(target: str, permanent: bool) -> None:
     """Ask on a terminal whether to delete `target`. A script never waits for an answer."""
     if sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty():
         if permanent:
-            click.echo("Warning: records that use a permanently deleted schema can no longer be decoded.", err=True)
+            warn("records that use a permanently deleted schema can no longer be decoded.")
         if not click.confirm(f"{'Permanently delete' if permanent else 'Soft-delete'} {target}?", err=True):
             raise click.ClickException("Nothing was deleted.")
     elif permanent:

@@ -10,6 +10,7 @@ import click
 from blumfeld.cli.common.control_options import Controls, control_command
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
 from blumfeld.cli.common.output import json_option, show
+from blumfeld.env.printable import warn
 from blumfeld.launch.cluster_control import snapshots
 
 _SELECT_ALL = "All brokers must be running, and selected with --data or --ready-file."
@@ -43,7 +44,7 @@ def save(nodes: Controls, name: str) -> None:
         options = click.get_current_context().params
         if options["broker"] is None and options["control"] is None:
             raise click.ClickException(text)
-        click.echo(f"Warning: {text}", err=True)
+        warn(text)
 
 
 @command.command("restore")

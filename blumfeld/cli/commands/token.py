@@ -10,6 +10,7 @@ from click.core import ParameterSource
 
 from blumfeld.cli.common.session import bootstrap_option
 from blumfeld.config.durations import UNIT_MS, exact_duration
+from blumfeld.env.printable import warn
 
 _MAX_LIFETIME_DAYS = 1_000_000_000
 """This keeps the expiry time within the 64 bits of a timestamp."""
@@ -71,7 +72,7 @@ def command(name: str, expires: float, scopes: tuple[str, ...], data: str | None
     from blumfeld.node.cluster_security import ClusterSecurity
 
     if data and click.get_current_context().get_parameter_source("bootstrap") is ParameterSource.COMMANDLINE:
-        click.echo(f"Warning: --bootstrap has no effect, because the token is for the cluster in {data}.", err=True)
+        warn(f"--bootstrap has no effect, because the token is for the cluster in {data}.")
     port = bootstrap.partition(",")[0].rpartition(":")[2]
     try:
         directory = (

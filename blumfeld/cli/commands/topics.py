@@ -29,6 +29,7 @@ from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import RequestFailed, naming_changes
+from blumfeld.env.printable import warn
 from blumfeld.env.times import iso_utc
 
 internal_option = click.option("--internal", is_flag=True, help="Include internal topics.")
@@ -141,7 +142,7 @@ async def create(
     async def create_one(topic: str) -> str:
         await cluster.create_topic(topic, partitions, replication_factor, dict(configs))
         if warning := await min_isr_warning(cluster, topic, options):
-            click.echo(f"Warning: {warning}", err=True)
+            warn(warning)
         if as_json:
             created = (await cluster.topic(topic)).partitions
             rows.append((topic, len(created), len(created[0].replica_nodes)))
@@ -295,7 +296,7 @@ async def purge(
     if before_offset is not None and before is not None:
         raise click.UsageError("--before cannot be combined with --before-offset.")
     if before is not None and before > cluster.env.clock.time_ms():
-        click.echo(f"Warning: --before {iso_utc(before)} is in the future, so it covers the newest records.", err=True)
+        warn(f"--before {iso_utc(before)} is in the future, so it covers the newest records.")
     if not confirm_deletion(name, may_ask=not yes, verb="Purge"):
         raise click.ClickException("No records were deleted.")
     await _for_each(cluster, name, purge_one, as_json=as_json)

@@ -9,6 +9,7 @@ from blumfeld.cli.common.output import json_option, show
 from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option
 from blumfeld.client.admin.users import MECHANISMS, change_password, list_users, remove_user
 from blumfeld.client.cluster import ClusterClient
+from blumfeld.env.printable import warn
 
 PASSWORD = "BLUMFELD_PASSWORD"  # noqa: S105  a variable name, not a secret
 
@@ -86,7 +87,7 @@ async def set_command(cluster: ClusterClient, name: str, password: str, mechanis
       blumfeld users set alice --password secret
     """
     for warning in await change_password(cluster, name, password, mechanisms):
-        click.echo(f"Warning: {warning}", err=True)
+        warn(warning)
     click.echo(f"Set the password of {name}")
 
 

@@ -14,6 +14,7 @@ import click
 from click.core import ParameterSource
 
 from blumfeld.cli.common.option_rules import check_arguments, parameter_name
+from blumfeld.env.printable import warn
 
 _KCAT_HINTS = {
     ("consume", "-o"): "Start with --from-start, --offset, --timestamp or --tail, and end with --until or --ranges.",
@@ -157,7 +158,7 @@ def _report_unused(context: click.Context, option: click.Option, subcommand: cli
     message = f"{parameter_name(option)} does not apply to `{subcommand.name}`"
     if not option.is_flag:
         context.fail(message)
-    click.echo(f"Warning: {message}", err=True)
+    warn(message)
 
 
 def _restore_reason(error: click.ClickException) -> None:

@@ -20,6 +20,8 @@ from typing import Final
 
 import click
 
+from blumfeld.env.printable import warn
+
 _START_SETTINGS: Final = "--brokers --console --registry --ready-file"
 _PLAIN_SETTINGS: Final = {
     "*": (
@@ -93,9 +95,7 @@ def check_arguments(context: click.Context, arguments: Sequence[str], forwarded:
         earlier = inherited.get(parameter, [])
         warns = earlier or parameter.name == "bootstrap" or _is_listed(_LAST_VALUE_WINS, context, parameter)
         if warns and len({*earlier, *values}) > 1:
-            click.echo(
-                f"Warning: {parameter_name(parameter)} was given more than once. The last one is used.", err=True
-            )
+            warn(f"{parameter_name(parameter)} was given more than once. The last one is used.")
 
 
 def _check_values(context: click.Context, parameter: click.Parameter, values: Sequence[str]) -> None:
@@ -110,7 +110,7 @@ def _check_values(context: click.Context, parameter: click.Parameter, values: Se
     if _is_listed(_PLAIN_SETTINGS, context, parameter):
         return
     if "" in map(str.strip, values) and _is_listed(_WARN_IF_EMPTY, context, parameter):
-        click.echo(f"Warning: {name} is empty. If it comes from a shell variable, check that it is set.", err=True)
+        warn(f"{name} is empty. If it comes from a shell variable, check that it is set.")
         values = [*filter(str.strip, values), values[-1]]  # a later value drops nothing by replacing an empty one
     elif "" in values and not _is_listed(_MAY_BE_EMPTY, context, parameter):
         context.fail(f"{name} is empty. Give it a value. If it comes from a shell variable, check that it is set.")

@@ -1,4 +1,4 @@
-"""Print the results of a command as a table, tab-separated lines or JSON, and print warnings."""
+"""Print the results of a command as a table, tab-separated lines or JSON."""
 
 from __future__ import annotations
 
@@ -17,11 +17,6 @@ _COLUMN_GAP = 3
 _QUANTITY = rf"{EMPTY_CELL}|unknown|[0-9.]+ [A-Za-z]+"
 
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON instead of text.")
-
-
-def warn(text: str) -> None:
-    """Print a warning to standard error."""
-    click.echo(f"Warning: {text}", err=True)
 
 
 def show(

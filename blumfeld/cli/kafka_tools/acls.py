@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from blumfeld.cli.common.exits import interruptible
-from blumfeld.cli.kafka_tools.common import ToolParser, run_with_client, warn
+from blumfeld.cli.kafka_tools.common import ToolParser, run_with_client
 from blumfeld.client.admin.acl_selection import ROLES
 from blumfeld.client.admin.acls import (
     AclBinding,
@@ -23,6 +23,7 @@ from blumfeld.client.admin.acls import (
     list_acls,
 )
 from blumfeld.client.cluster import ClusterClient
+from blumfeld.env.printable import warn
 from blumfeld.launch.security.acl_options import read_selection
 
 _RESOURCES = ("topic", "group", "transactional-id", "delegation-token", "user-principal")

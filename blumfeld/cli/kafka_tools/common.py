@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import os
 import re
-import sys
 from argparse import SUPPRESS, Action, ArgumentParser, ArgumentTypeError, Namespace
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, NoReturn, TextIO
+
+from blumfeld.env.printable import warn
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -21,11 +22,6 @@ def kafka_release() -> str:
     from blumfeld.cluster.metadata.releases import LATEST_LEVEL, release_of
 
     return release_of(LATEST_LEVEL)
-
-
-def warn(text: str) -> None:
-    """Print a warning to standard error."""
-    print(f"Warning: {text}", file=sys.stderr)
 
 
 class _PrintVersion(Action):

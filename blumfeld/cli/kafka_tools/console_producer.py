@@ -18,6 +18,7 @@ from blumfeld.cli.kafka_tools.common import (
     run_with_client,
 )
 from blumfeld.cli.records.input_lines import BYTES, InputLines, InvalidLine
+from blumfeld.env.printable import warn
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -104,10 +105,9 @@ def _warn_of_other_partitioners(properties: Mapping[str, str]) -> None:
     for name, defaults in _DEFAULT_PARTITIONING.items():
         value = properties.get(name, "").strip()
         if value.lower() not in map(str.lower, defaults):
-            print(
-                f"Warning: {name}={value} in the client file is not supported, so Kafka's default partitioner is used. "
-                "To choose the partition, use `blumfeld produce --partition`.",
-                file=sys.stderr,
+            warn(
+                f"{name}={value} in the client file is not supported, so Kafka's default partitioner is used. "
+                "To choose the partition, use `blumfeld produce --partition`."
             )
 
 

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from blumfeld.cli.kafka_tools.common import SingleValue, ToolParser, run_with_client, topic_pattern
+from blumfeld.env.printable import warn
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -119,7 +120,7 @@ async def _create_topic(cluster: ClusterClient, options: Namespace) -> None:
         print(f"Created topic {options.topic}.")
         connection = command_options(cluster.bootstrap_servers, options.command_config)
         if warning := await min_isr_warning(cluster, options.topic, connection):
-            print(f"Warning: {warning}", file=sys.stderr)
+            warn(warning)
 
 
 async def _alter_topics(cluster: ClusterClient, options: Namespace) -> None:
@@ -176,10 +177,7 @@ async def _configs(cluster: ClusterClient, topic: str) -> dict[str, str | None]:
     )
     found = (await cluster.any_broker(DescribeConfigsRequest(resources=[resource]))).results[0]
     if found.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-        print(
-            f"Warning: the configs of {topic} are unknown: the user is not authorized for DescribeConfigs.",
-            file=sys.stderr,
-        )
+        warn(f"the configs of {topic} are unknown: the user is not authorized for DescribeConfigs.")
     return {config.name: config.value for config in found.configs if config.config_source != DEFAULT_CONFIG}
 
 

@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING
 
 import click
 
+from blumfeld.env.printable import warn
+
 if TYPE_CHECKING:
     from blumfeld.cli.records.record_output import Template
     from blumfeld.cli.registry.registry_options import RegistryOptions
@@ -71,13 +73,13 @@ class ConsumeOptions:
         if self.template is not None and self.as_json:
             raise click.UsageError("--json and --format are two output formats. Give one of them.")
         if self.template is not None and self.with_headers and "{header" not in self.template.text:
-            click.echo("Warning: --headers has no effect on --format. Add {headers} to the format.", err=True)
+            warn("--headers has no effect on --format. Add {headers} to the format.")
 
     def _check_positions(self) -> None:
         if self.offset is not None and self.timestamp is not None:
             raise click.UsageError("--offset and --timestamp are two start positions. Give one of them.")
         if self.from_start and (self.offset or self.timestamp):
-            click.echo("Warning: --from-start has no effect, because --offset or --timestamp sets the start.", err=True)
+            warn("--from-start has no effect, because --offset or --timestamp sets the start.")
         if self.group is not None and (self.partition or self.offset is not None or self.timestamp is not None):
             raise click.UsageError(
                 "--group resumes from the committed offsets, so it cannot be combined with --partition, --offset or "

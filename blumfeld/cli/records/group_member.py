@@ -12,10 +12,10 @@ import sys
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.cli.common.output import warn
 from blumfeld.client.consumer.consumer import EARLIEST
 from blumfeld.client.consumer.group_consumer import MAX_POLL_INTERVAL_S, MAX_RECORDS, POLL_S, GroupConsumer
 from blumfeld.client.errors import NoBroker, NodeConnectionError, Rebalanced, RequestFailed
+from blumfeld.env.printable import warn
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -13,6 +13,7 @@ from blumfeld.cli.records.schema_refresh import retry_registry
 from blumfeld.cli.registry.registry_options import RegistryOptions, warn_of_ignored_registry
 from blumfeld.client import exact_json
 from blumfeld.client.consumer.consumer import Consumed
+from blumfeld.env.printable import warn
 from blumfeld.env.threads import run_in_daemon_thread
 from blumfeld.schemas.registry_client import RegistryError
 from blumfeld.schemas.serde import Decoded, LoadedSchema, Serde
@@ -76,7 +77,7 @@ class RecordDecoder:
             if self._is_required:
                 raise click.ClickException(f"{error}\nUse --no-registry to print records undecoded.") from None
             if self._registry.is_discovered:
-                click.echo(f"Warning: records are not decoded. {error}", err=True)
+                warn(f"records are not decoded. {error}")
             else:
                 warn_of_ignored_registry(str(error))
             self._serde = None  # each further request could take as long as its timeout
@@ -89,7 +90,7 @@ class RecordDecoder:
                 explain = partial(_explain_unknown_id, serde, record.topic, part, schema_id)
                 reason = await run_in_daemon_thread(explain, "registry")
             position = f"{record.topic}-{record.partition} at offset {record.offset}"
-            click.echo(f"Warning: the {part} of {position} is not decoded. {reason}", err=True)
+            warn(f"the {part} of {position} is not decoded. {reason}")
         return None
 
     async def _load(self, serde: Serde, schema_id: int | str) -> LoadedSchema | None:

@@ -14,12 +14,11 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-import click
-
 from blumfeld.client import exact_json, record_json
 from blumfeld.client.producing import Message
 from blumfeld.client.record_json import InvalidRecordJson
 from blumfeld.client.union_values import without_branch_names
+from blumfeld.env.printable import warn
 from blumfeld.launch.text_files import read_text_file
 from blumfeld.schemas.registry_client import RegistryClient, RegistryError
 from blumfeld.schemas.serde import Decoded, Encoder, Serde, guess_schema_type
@@ -180,12 +179,12 @@ class RecordEncoder:
 
     def _with_value(self, message: Message, part: str, encoder: Encoder, value: Any) -> Message:
         headers = [header for header in message.headers if header[0] != HEADER_NAMES[part]]
-        warn = partial(self._warn_once, f"{part} truncated")
+        on_truncation = partial(self._warn_once, f"{part} truncated")
         if self._uses_header or not encoder.schema.id:
-            data, header = encoder.encode_with_header(value, part, warn)
+            data, header = encoder.encode_with_header(value, part, on_truncation)
             headers.append(header)
         else:
-            data = encoder.encode(value, warn)
+            data = encoder.encode(value, on_truncation)
         changes: dict[str, Any] = {part: data, "headers": tuple(headers)}
         return replace(message, **changes)
 
@@ -211,7 +210,7 @@ class RecordEncoder:
     def _warn_once(self, kind: str, text: str) -> None:
         if kind not in self._warned:
             self._warned.add(kind)
-            click.echo(f"Warning: {text}. This warning is not repeated for later records.", err=True)
+            warn(f"{text}. This warning is not repeated for later records.")
 
 
 def _without_schemas(fields: dict[str, Any], encoded_parts: Container[str]) -> dict[str, Any]:

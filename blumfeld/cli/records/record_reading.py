@@ -18,6 +18,7 @@ from blumfeld.client.consumer.position import Cause, Jump, in_unchanged_logs
 from blumfeld.client.consumer.reader import Reader
 from blumfeld.client.consumer.time_lookup import first_offsets_at
 from blumfeld.client.errors import CorruptRecords
+from blumfeld.env.printable import warn
 
 MAX_RANGE_BYTES = 512 << 20
 """The limit on the records that `--ranges` holds in memory to merge them."""
@@ -32,7 +33,7 @@ class _JumpNotices:
     async def report(self, jump: Jump) -> int:
         """Print a warning, and return the offset at which to continue."""
         if jump.cause is not Cause.REPLACED or self._new_topic_ids.get(jump.topic) != jump.position.topic_id:
-            click.echo(f"Warning: {jump.notice}", err=True)
+            warn(jump.notice)
         if jump.cause is Cause.REPLACED:
             self._new_topic_ids[jump.topic] = jump.position.topic_id
         return jump.position.offset
@@ -86,7 +87,7 @@ async def _warn_of_open_transactions(cluster: ClusterClient, topic: str, partiti
     ends = await Consumer(cluster).offsets(topic, partitions, LATEST)
     stable = await Consumer(cluster, read_committed=True).offsets(topic, ends, LATEST)
     if blocked := [f"{topic}-{index} at offset {at}" for index, at in sorted(stable.items()) if at < ends[index]]:
-        click.echo(f"Warning: a transaction is open in {', '.join(blocked)}. Later records are not printed.", err=True)
+        warn(f"a transaction is open in {', '.join(blocked)}. Later records are not printed.")
 
 
 def _before(until: int, records: list[Consumed], stop_at: Mapping[str, dict[int, int]]) -> list[Consumed]:
@@ -146,9 +147,7 @@ async def _warn_of_deleted_records(consumer: Consumer, topic: str, firsts: Mappi
     """Warn about each partition that starts after its offset in `firsts`."""
     for index, start in sorted((await consumer.offsets(topic, firsts, EARLIEST)).items()):
         if firsts[index] < start:
-            click.echo(
-                f"Warning: offset {firsts[index]} has been deleted: {topic}-{index} starts at {start}.", err=True
-            )
+            warn(f"offset {firsts[index]} has been deleted: {topic}-{index} starts at {start}.")
 
 
 async def _start_positions(
@@ -160,7 +159,7 @@ async def _start_positions(
     if offset is not None:
         starts = await Consumer(cluster).offsets(topic, ends, EARLIEST)
         if later := [f"{topic}-{index} starts at {at}" for index, at in sorted(starts.items()) if 0 < offset < at]:
-            click.echo(f"Warning: offset {offset} has been deleted: {', '.join(later)}.", err=True)
+            warn(f"offset {offset} has been deleted: {', '.join(later)}.")
         return {index: max(offset, start) for index, start in starts.items()}
     return dict(ends)
 

@@ -19,6 +19,7 @@ from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.consumer.filters import Content, Filter
 from blumfeld.client.consumer.searchable import parsed
 from blumfeld.client.errors import ClientError, NodeConnectionError
+from blumfeld.env.printable import warn
 from blumfeld.schemas.wire_format import PARTS, read_frame
 
 if TYPE_CHECKING:
@@ -105,7 +106,7 @@ class RecordSelector:
         try:
             registry = await find_registry(self._cluster)
         except UnusableRegistry as error:
-            click.echo(f"Warning: records are not decoded. {error.message}", err=True)
+            warn(f"records are not decoded. {error.message}")
             return
         except (ClientError, NodeConnectionError):  # the next fetch retries or reports this
             return
@@ -149,7 +150,7 @@ class RecordSelector:
         for warning in warnings:
             if warning not in self._filter_warnings:
                 self._filter_warnings.add(warning)
-                click.echo(f"Warning: {warning}", err=True)
+                warn(warning)
 
     def report(self) -> None:
         """Print how many records the filter had to compare undecoded, if any."""
@@ -158,7 +159,7 @@ class RecordSelector:
 
     def _warn(self, records: str) -> None:
         fix = "" if self._decoder else " Use --registry to decode records that have a schema ID."
-        click.echo(f"Warning: --where could not decode {records} and searched the raw bytes instead.{fix}", err=True)
+        warn(f"--where could not decode {records} and searched the raw bytes instead.{fix}")
 
 
 def _create_decoder(registry: RegistryOptions, cluster: ClusterClient) -> RecordDecoder:

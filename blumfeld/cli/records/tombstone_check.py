@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.cli.common.output import warn
 from blumfeld.client.producer.partitioner import PARTITIONERS
+from blumfeld.env.printable import warn
 
 if TYPE_CHECKING:
     from blumfeld.cli.records.produce_options import ProduceOptions

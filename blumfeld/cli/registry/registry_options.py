@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import click
 from click.core import ParameterSource
 
+from blumfeld.env.printable import warn
 from blumfeld.launch.processes.registry_environment import CA_FILE, CERT_FILE, OWN_URL, USER_INFO
 from blumfeld.launch.processes.registry_environment import URL as SHARED_URL
 
@@ -60,7 +61,7 @@ class RegistryOptions(NamedTuple):
 
 def warn_of_ignored_registry(reason: str) -> None:
     """Print a warning that `$SCHEMA_REGISTRY_URL` is ignored, with the reason."""
-    click.echo(f"Warning: ${SHARED_URL} is ignored. {reason}", err=True)
+    warn(f"${SHARED_URL} is ignored. {reason}")
 
 
 def is_registry_disabled() -> bool:

@@ -15,6 +15,7 @@ from blumfeld.cli.common.session import bootstrap_option, client_command, comman
 from blumfeld.cli.registry.registry_discovery import find_registry
 from blumfeld.cli.registry.registry_options import RegistryOptions
 from blumfeld.client.cluster import ClusterClient
+from blumfeld.env.printable import warn
 from blumfeld.launch.processes.registry_environment import CA_FILE, CERT_FILE, OWN_URL, USER_INFO
 from blumfeld.launch.processes.registry_environment import URL as SHARED_URL
 from blumfeld.schemas.registry_client import RegistryError
@@ -73,7 +74,7 @@ def registry_command(function: Callable[..., None]) -> Callable[..., None]:
         else:
             options = _registry_of_cluster(bootstrap, command_config)
             if (registry_ca or registry_cert) and options.url.startswith("https:"):
-                click.echo(f"Warning: --registry-ca and --registry-cert need --registry {options.url}.", err=True)
+                warn(f"--registry-ca and --registry-cert need --registry {options.url}.")
         try:
             function(options.create_client(), **arguments)
         except RegistryError as error:

@@ -15,7 +15,7 @@ import click
 from blumfeld.cli.servers.repeatable_start import describe_repetition
 from blumfeld.cli.servers.startup_errors import report_startup_errors
 from blumfeld.config.kafka_config import PLAN, Layer
-from blumfeld.env.printable import quote
+from blumfeld.env.printable import quote, warn
 from blumfeld.launch.processes.registry_environment import URL_PROPERTY
 from blumfeld.launch.processes.routine_events import is_routine
 from blumfeld.launch.running.records import IS_SUPPORTED
@@ -75,7 +75,7 @@ def take_over(own: Record) -> list[Record]:
         from blumfeld.launch.running.guidance import warn_of_taken_port
 
         if warning := warn_of_taken_port(*displaced):
-            click.echo(f"Warning: {warning}", err=True)
+            warn(warning)
     return reuse.find_replaced(own, clusters)
 
 
@@ -146,10 +146,9 @@ def go_to_background(log: str, recorder: Recorder, resolved: Resolved, services:
 
     recorder.update(log=log)
     if recorder.error is not None:
-        click.echo(
-            f"Warning: `blumfeld down` will not find this process, because it cannot be recorded: {recorder.error}. "
-            f"Stop it with `kill {recorder.record.process.pid}`.",
-            err=True,
+        warn(
+            f"`blumfeld down` will not find this process, because it cannot be recorded: {recorder.error}. "
+            f"Stop it with `kill {recorder.record.process.pid}`."
         )
     leave_terminal(log)
     os.environ[PRELOAD_VARIABLE] = "1"

@@ -14,6 +14,7 @@ from blumfeld.checks.crash import NotChecked
 from blumfeld.checks.crash.baseline import Service
 from blumfeld.checks.crash.dependencies.passwords import Passwords
 from blumfeld.checks.crash.dependencies.servers import Dependencies
+from blumfeld.env.printable import warn
 from blumfeld.launch.processes.proxy_bypass import loopback_bypass
 
 
@@ -48,7 +49,7 @@ def with_dependencies(
         try:
             dependencies.close()
         except NotChecked as error:  # a copy that is left behind does not change the verdict
-            click.echo(f"Warning: {passwords.hide(str(error))}.", err=True)
+            warn(f"{passwords.hide(str(error))}.")
 
 
 def _add_each(option: str, values: Sequence[str], add: Callable[[str], None]) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 import click
 from click.core import ParameterSource
 
+from blumfeld.env.printable import warn
 from blumfeld.launch.text_files import read_text_file
 from blumfeld.node.errors import StartError
 from blumfeld.node.ready_file import Ready
@@ -33,7 +34,7 @@ def read_password(password: str | None, file: str | None, variable: str, *, no_p
     if not password and not no_password:
         check_password_variable(variable)
     if password and is_given("no_password"):
-        click.echo("Warning: --no-password has no effect, because a password is set.", err=True)
+        warn("--no-password has no effect, because a password is set.")
     return password
 
 

@@ -11,6 +11,7 @@ from blumfeld.cli.servers import broker_options
 from blumfeld.cli.servers.startup_errors import report_startup_errors
 from blumfeld.cli.servers.up_options import UpOptions
 from blumfeld.config.listeners import parse_listeners
+from blumfeld.env.printable import warn
 from blumfeld.launch.settings.planning import StartOptions
 from blumfeld.launch.settings.resolution import Resolved, resolve, resolve_planned
 from blumfeld.node.plan import REPAIR_FILE, Plan, has_security_files, is_cluster_directory
@@ -108,10 +109,6 @@ def resolve_nodes(options: UpOptions, request: StartOptions) -> Resolved:
     if resolved.config.has_secrets:
         os.umask(0o077)  # dynamic configs may add secrets to the metadata log
     return resolved
-
-
-def warn(text: str) -> None:
-    click.echo(f"Warning: {text}", err=True)
 
 
 def _check_options_apply(resolved: Resolved, request: StartOptions, *, is_one_node: bool, has_acls: bool) -> None:

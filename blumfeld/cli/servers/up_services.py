@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from blumfeld.cli.servers.server_files import check_password_variable
-from blumfeld.cli.servers.up_plan import warn
+from blumfeld.env.printable import warn
 from blumfeld.launch.processes.console import HOST, ConsoleProcess
 from blumfeld.launch.processes.console import PASSWORD as CONSOLE_PASSWORD
 from blumfeld.launch.processes.http_server import parse_address

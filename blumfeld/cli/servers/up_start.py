@@ -15,6 +15,7 @@ import click
 from blumfeld.cli.servers import up_plan
 from blumfeld.cli.servers.startup_errors import report_startup_errors
 from blumfeld.cli.servers.up_options import UpOptions
+from blumfeld.env.printable import warn
 from blumfeld.launch.node_process.main import serve
 from blumfeld.launch.services import Services
 from blumfeld.launch.settings.planning import StartOptions, saved_plan
@@ -44,7 +45,7 @@ def start(options: UpOptions) -> NoReturn:
         resolved = up_plan.resolve_nodes(options, request)
         recorder, replaced = _claim(options, request, resolved, undo)
         for warning in resolved.saved.warnings if resolved.saved else ():
-            up_plan.warn(warning)
+            warn(warning)
         resolved, services = _create_services(options, resolved, request.security, seed)
         if recorder is not None:
             from blumfeld.cli.servers import background
@@ -157,5 +158,5 @@ def _run_nodes(options: UpOptions, resolved: Resolved, services: Services, recor
 
         return run_cluster(options, resolved, services, recorder)
     if options.restart:
-        up_plan.warn("--restart has no effect on a single broker.")
+        warn("--restart has no effect on a single broker.")
     return serve(resolved, services, options.ready_file, options.stop_with_stdin)

@@ -9,6 +9,7 @@ from typing import Any, Final, TypeVar
 import click
 
 from blumfeld.client.admin.acl_selection import CLUSTER, RESOURCE_OPTIONS, ROLES, AclSelection
+from blumfeld.env.printable import warn
 from blumfeld.security.acls import WILDCARD, AclBinding, Operation, PatternType, Permission, ResourceType
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -159,7 +160,7 @@ def parse_rules(text: str) -> list[AclBinding]:
         message = error.format_message() if isinstance(error, click.UsageError) else str(error)
         raise click.BadParameter(f"{text!r}: {message}") from error
     for warning in selection.warnings():
-        click.echo(f"Warning: ACL rule {text!r}: {warning}", err=True)
+        warn(f"ACL rule {text!r}: {warning}")
     return rules
 
 

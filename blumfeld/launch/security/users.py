@@ -11,10 +11,9 @@ from base64 import b64encode
 from secrets import token_bytes
 from typing import TYPE_CHECKING, Final
 
-import click
-
 from blumfeld.config.properties import escape
-from blumfeld.launch.text_files import print_warning, read_text_file
+from blumfeld.env.printable import warn
+from blumfeld.launch.text_files import read_text_file
 from blumfeld.node.errors import StartError
 from blumfeld.node.private_files import write_privately
 from blumfeld.security.sasl.jaas import format_login_module
@@ -49,7 +48,7 @@ def read_users(given: Iterable[str], get_password: Callable[[str], str]) -> dict
             if not name or not users[name]:
                 raise StartError(f"--user must be NAME:PASSWORD, and neither part may be empty{location}")
             if location and password != password.strip():
-                print_warning(
+                warn(
                     f"--user: the password of {name} begins or ends with a space{location}. Clients must send that "
                     "space too. Remove it unless it belongs to the password."
                 )
@@ -91,10 +90,9 @@ def with_seed_users(
     for name, password in seeded.items():
         if merged.setdefault(name, password) != password and existing.get(name) == password:
             merged[name] = password
-            click.echo(
-                f"Warning: --user {name} has no effect, because this user was created with the seed's password. "
-                f"Change the password with `blumfeld users set {name}`.",
-                err=True,
+            warn(
+                f"--user {name} has no effect, because this user was created with the seed's password. "
+                f"Change the password with `blumfeld users set {name}`."
             )
     return merged
 
