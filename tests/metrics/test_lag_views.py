@@ -6,7 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from blumfeld.client.admin.lag import partition_lags
+from blumfeld.client.admin.gaps import Gaps
+from blumfeld.client.admin.lag import reported_lags
 from blumfeld.client.groups import CLASSIC
 from blumfeld.testing import Cluster
 from tests.cli.shell import Shell, commit
@@ -49,7 +50,7 @@ async def test_all_views_show_the_same_lag(broker: Cluster, committed: int, expe
 
 def test_a_partition_without_a_committed_offset_has_no_lag(broker: Cluster) -> None:
     commit(broker.bootstrap_servers, "partial", "orders", 1)
-    client, run, assigned = broker.kafka._cluster, broker.kafka._run, [("orders", 0), ("orders", 1)]
-    assert [row.lag for row in run(partition_lags(client, "partial", CLASSIC, assigned))] == [4, None]
+    lags, _ = broker.kafka._run(reported_lags(Gaps(broker.kafka._cluster), "partial", CLASSIC))
+    assert {row.partition: row.lag for row in lags} == {0: 4}
     (metrics,) = scrapes_with(broker, {'kafka_consumergroup_lag{consumergroup="partial"}': 1})
     assert metrics.value('kafka_consumergroup_lag_sum{consumergroup="partial"}') == 4

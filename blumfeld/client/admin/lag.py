@@ -8,7 +8,7 @@ up to a byte limit.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from blumfeld.client.admin.bulk_queries import list_offsets
@@ -60,18 +60,6 @@ class PartitionLag(NamedTuple):
         return self.next is not None and self.next == self.stable and self.stable != self.end
 
 
-async def partition_lags(
-    cluster: ClusterClient, group_id: str, kind: str, extra_partitions: Iterable[_Partition] = ()
-) -> list[PartitionLag]:
-    """Return a group's lag per partition.
-
-    The result covers the partitions in which the group has an offset, and those in `extra_partitions`. `kind` is the
-    group type, as reported by ListGroups. If a leader is unreachable, the lookup is retried with new metadata.
-    """
-    extra = tuple(extra_partitions)
-    return await cluster.retry(lambda: _read_lags(cluster, group_id, kind, extra))
-
-
 async def reported_lags(gaps: Gaps, group_id: str, kind: str) -> tuple[list[PartitionLag], set[_Partition]]:
     """Return a group's lag per partition, and the partitions whose end offset is a gap. No election is awaited."""
     ends: dict[_Partition, int | None] = {}
@@ -82,7 +70,7 @@ async def reported_lags(gaps: Gaps, group_id: str, kind: str) -> tuple[list[Part
         return {key for key, end in ends.items() if end is not None}
 
     subject = f"the offsets of group {group_id}"
-    lags = await gaps.attempt(subject, lambda: _read_lags(gaps.cluster, group_id, kind, (), available))
+    lags = await gaps.attempt(subject, lambda: _read_lags(gaps.cluster, group_id, kind, available))
     return lags or [], {key for key, end in ends.items() if end is None}
 
 
@@ -90,17 +78,15 @@ async def _read_lags(
     cluster: ClusterClient,
     group_id: str,
     kind: str,
-    extra_partitions: Iterable[_Partition],
-    available: Callable[[Collection[_Partition]], Awaitable[Collection[_Partition]]] | None = None,
+    available: Callable[[Collection[_Partition]], Awaitable[Collection[_Partition]]],
 ) -> list[PartitionLag]:
     share_positions = {(p.topic, p.partition): p for p in (await positions(cluster, group_id) if kind == SHARE else ())}
-    committed = (
+    group_offsets = (
         {topic_partition: p.start for topic_partition, p in share_positions.items()}
         if share_positions
         else await _committed(cluster, group_id, kind)
     )
-    group_offsets = dict.fromkeys(extra_partitions, -1) | committed
-    leaders = await _leaders(cluster, group_offsets if available is None else await available(group_offsets))
+    leaders = await _leaders(cluster, await available(group_offsets))
     ends, stable = await asyncio.gather(
         _end_offsets(cluster, leaders, is_stable=False), _end_offsets(cluster, leaders, is_stable=True)
     )
