@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import json
+import os
 import shlex
+import signal
+import sys
 from pathlib import Path
 
 import pytest
@@ -85,3 +88,41 @@ def test_a_saved_copy_above_the_limit_of_a_seed_causes_a_warning(run, monkeypatc
     result, _ = run("source.invalid:1 --save file")
     assert result.exit_code == 0
     assert "--seed cannot load file" in result.stderr
+
+
+@pytest.fixture(params=[signal.SIGINT, signal.SIGTERM])
+def interrupt(request):
+    """A function that sends this process a signal, whose handler raises KeyboardInterrupt."""
+    previous = signal.signal(request.param, signal.default_int_handler)
+    yield lambda *_, **__: signal.raise_signal(request.param)
+    signal.signal(request.param, previous)
+
+
+def test_a_signal_while_the_copy_is_encoded_keeps_the_older_file(run, interrupt, monkeypatch):
+    Path("file").write_text('{"acls": ["older"]}')
+    monkeypatch.setattr(clone.json, "dump", interrupt)
+    result, files = run("source.invalid:1 --save file")
+    assert result.exit_code != 0
+    assert files == {"file": ["older"]}
+
+
+def test_a_signal_waits_until_an_opened_file_is_whole(run, interrupt, monkeypatch):
+    def open_and_interrupt(path, *arguments, **options):
+        Path(path).write_text("")
+        interrupt()
+        return open(path, *arguments, **options)
+
+    monkeypatch.setattr(clone, "open", open_and_interrupt, raising=False)
+    result, files = run("source.invalid:1 --save file")
+    assert result.exit_code != 0
+    assert files == {"file": [ACL]}
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="needs links and modes")
+def test_a_saved_file_keeps_its_links_and_its_mode(run):
+    Path("file").touch(0o600)
+    os.link("file", "hard")
+    os.symlink("file", "soft")
+    _, files = run("source.invalid:1 --save soft")
+    assert files == {"file": [ACL], "hard": [ACL], "soft": [ACL]}
+    assert Path("file").stat().st_mode & 0o777 == 0o600
