@@ -139,9 +139,6 @@ def command(
         _check_password_required(host, password or "", has_credentials=has_credentials, no_password=no_password)
         parse_servers(bootstrap_servers, access)
         server_socket = open_socket(host, port) if descriptor is None else system.receive_socket(descriptor)
-        click.echo(f"blumfeld console  {url_of(server_socket)}\n  cluster  {bootstrap_servers}")
-        if client is not None:
-            click.echo(f"  registry {client.url}")
         files = [] if has_explicit_servers else ready_files
         _run(
             bootstrap_servers,
@@ -253,7 +250,10 @@ def _run(
 
     async def main() -> None:
         stopping = asyncio.Event()
-        install_shutdown_handlers(stopping, stop_with_stdin)
+        install_shutdown_handlers(stopping, stop_with_stdin)  # first, because a script may react to the URL at once
+        click.echo(f"blumfeld console  {url_of(server_socket)}\n  cluster  {servers}")
+        if registry is not None:
+            click.echo(f"  registry {registry.url}")
         authenticator = Authenticator(env, password, server_socket.getsockname()[1])
         controls = Controls(partial(_control_ports, ready_files), ready_files)
         console = Console(
