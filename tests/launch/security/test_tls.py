@@ -23,6 +23,7 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 from kafka import KafkaConsumer, KafkaProducer
 from kafka import TopicPartition as KafkaPythonPartition
 
+from blumfeld.launch.processes.broker import BrokerProcess
 from blumfeld.node.ports import free_port
 from tests.helpers.certificates import LOCAL_HOSTS, Certificates
 from tests.helpers.waiting import wait_until
@@ -216,6 +217,7 @@ def test_missing_key_store_fails_the_start(tmp_path: Path) -> None:
 
 def test_plaintext_broker_does_not_import_security_modules(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTHONPROFILEIMPORTTIME", "1")
+    monkeypatch.setattr("tests.launch.brokers.ForkedBroker", BrokerProcess)  # a fork inherits most of its imports
     with running(tmp_path) as broker:
         topic = broker.kafka.topic()
         broker.kafka.produce(topic, b"x")

@@ -63,7 +63,8 @@ def test_a_missing_program_is_named(blumfeld):
 def test_the_variables_are_those_of_blumfeld_run():
     dump = [sys.executable, "-c", "import json, os; print(json.dumps(dict(os.environ)))"]
     run = [sys.executable, "-m", "blumfeld", "run", "--user", "ana:secret", "--registry", "--", *dump]
-    expected = json.loads(subprocess.check_output(run))
+    # Without `env`, the child also inherits LINES and COLUMNS, which readline sets outside `os.environ`.
+    expected = json.loads(subprocess.check_output(run, env=os.environ))
     with Cluster(user="ana:secret", registry=True) as cluster:
         found = json.loads(output_of(cluster, dump))
         assert expected.keys() <= found.keys()
