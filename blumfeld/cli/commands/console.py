@@ -23,6 +23,7 @@ from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.cli.servers.server_files import check_one_cluster, is_given, read_password, read_ready_files
 from blumfeld.client.cluster import ClusterClient, parse_servers
 from blumfeld.env.platform import system
+from blumfeld.env.printable import warn
 from blumfeld.launch.healthcheck import READY_FILE
 from blumfeld.launch.processes.console import HOST, PASSWORD, is_loopback, open_socket, url_of
 from blumfeld.node.errors import StartError
@@ -132,7 +133,7 @@ def command(
             warn_of_two_clusters()
         if is_given("ready_files") and not nodes:
             reason = "another address is given" if has_explicit_servers else "it does not exist"
-            click.echo(f"Warning: using {bootstrap_servers} instead of --ready-file, because {reason}.", err=True)
+            warn(f"using {bootstrap_servers} instead of --ready-file, because {reason}.")
         access = read_client_security(command_config)
         client = _create_registry_client(registry, may_hold_credentials=bool(password) or no_password)
         has_credentials = access.login is not None or (client is not None and client.has_credentials)

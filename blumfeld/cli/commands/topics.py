@@ -142,7 +142,7 @@ async def create(
     async def create_one(topic: str) -> str:
         await cluster.create_topic(topic, partitions, replication_factor, dict(configs))
         if warning := await min_isr_warning(cluster, topic, options):
-            warn(warning)
+            warn(str(warning))
         if as_json:
             created = (await cluster.topic(topic)).partitions
             rows.append((topic, len(created), len(created[0].replica_nodes)))
