@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.client.admin.backlog import TIMEOUT_MS
 from blumfeld.client.admin.bulk_queries import list_offsets, sizes
+from blumfeld.client.admin.topology import by_leader
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
 from blumfeld.client.errors import ClientError, NodeConnectionError
 from blumfeld.console import texts
@@ -26,10 +27,7 @@ class TopicUsage:
 
     async def read(self, gaps: Gaps, topics: Sequence[MetadataResponse.Topic]) -> TopicUsage:
         """Ask each leader once about the partitions of `topics`. A leader that fails leaves its values unknown."""
-        cluster, led = gaps.cluster.with_timeouts(0, TIMEOUT_MS), dict[int, dict[str, list[int]]]()
-        for topic in topics:
-            for each in topic.partitions:
-                led.setdefault(each.leader_id, {}).setdefault(topic.name or "", []).append(each.partition_index)
+        cluster, led = gaps.cluster.with_timeouts(0, TIMEOUT_MS), by_leader(topics)
 
         async def ask(leader: int) -> None:
             partitions = list(led[leader].items())
@@ -41,7 +39,7 @@ class TopicUsage:
                 ):
                     values.update({(name, index): number async for name, index, number in query})
 
-        await asyncio.gather(*(ask(leader) for leader in led if leader >= 0))
+        await asyncio.gather(*(ask(leader) for leader in led))
         leaders = {(t.name or "", each.partition_index): each.leader_id for t in topics for each in t.partitions}
         gaps.note_unanswered("the offsets", {key: node for key, node in leaders.items() if key not in self._ends})
         return self

@@ -1,12 +1,12 @@
 """Query one broker for the offsets or sizes of thousands of partitions.
 
 Each query is split into sequential requests, so that no response blocks the broker or this event loop. Partitions for
-which the broker returns an error or no data are omitted.
+which the broker returns an error or no data are omitted. `request_offsets` is a single request, and keeps the errors.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterator, Sequence
+from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from blumfeld.client.errors import check
@@ -16,6 +16,7 @@ from blumfeld.protocol.offsets import list_offsets_request
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
+    from blumfeld.protocol.messages.list_offsets import ListOffsetsResponse
 
 PARTITIONS_PER_REQUEST: Final = 250
 """The maximum number of partitions per request. A larger topic is not split and gets a request of its own."""
@@ -46,12 +47,18 @@ async def list_offsets(
     the high watermark.
     """
     for batch in split_requests(topic_partitions):
-        request = list_offsets_request(batch, timestamp, read_committed=is_stable)
-        response = await cluster.broker(leader, request)
-        for topic in response.topics:
-            for partition in topic.partitions:
-                if partition.error_code == ErrorCode.NONE:
-                    yield PartitionValue(topic.name, partition.partition_index, partition.offset)
+        results = await request_offsets(cluster, leader, batch, timestamp, read_committed=is_stable)
+        for topic, entry in results:
+            if entry.error_code == ErrorCode.NONE:
+                yield PartitionValue(topic, entry.partition_index, entry.offset)
+
+
+async def request_offsets(
+    cluster: ClusterClient, leader: int, led: Iterable[TopicPartitions], timestamp: int, *, read_committed: bool = False
+) -> list[tuple[str, ListOffsetsResponse.Topic.Partition]]:
+    """Send one ListOffsets request, and return each partition's topic and result, which can be an error."""
+    response = await cluster.broker(leader, list_offsets_request(led, timestamp, read_committed=read_committed))
+    return [(topic.name, entry) for topic in response.topics for entry in topic.partitions]
 
 
 async def sizes(

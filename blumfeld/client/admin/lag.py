@@ -15,6 +15,7 @@ from blumfeld.client.admin.bulk_queries import list_offsets
 from blumfeld.client.admin.group_report import GroupReport
 from blumfeld.client.admin.partition_offsets import end_offsets
 from blumfeld.client.admin.share_groups import positions
+from blumfeld.client.admin.topology import by_leader
 from blumfeld.client.consumer.consumer import LATEST
 from blumfeld.client.groups import SHARE, Groups
 from blumfeld.protocol.batch import RecordBatch, iterate_batches
@@ -34,6 +35,8 @@ _PARTITION_MAX_BYTES: Final = 16 << 10
 """The fetch limit per partition. The first batch of a response may exceed this limit."""
 
 _Partition: TypeAlias = tuple[str, int]
+_Led: TypeAlias = Mapping[str, list[int]]
+"""The indexes of the partitions that one broker leads, by topic."""
 
 
 class PartitionLag(NamedTuple):
@@ -86,7 +89,9 @@ async def _read_lags(
         if share_positions
         else await _committed(cluster, group_id, kind)
     )
-    leaders = await _leaders(cluster, await available(group_offsets))
+    partitions = await available(group_offsets)
+    metadata = await cluster.metadata(sorted({topic for topic, _ in partitions}))
+    leaders = by_leader(metadata.topics, partitions)
     ends, stable = await asyncio.gather(
         _end_offsets(cluster, leaders, is_stable=False), _end_offsets(cluster, leaders, is_stable=True)
     )
@@ -105,6 +110,7 @@ async def _read_lags(
     timestamps = await _record_timestamps(
         cluster,
         leaders,
+        {topic.name or "": topic.topic_id for topic in metadata.topics},
         {topic_partition: group_offsets[topic_partition] for topic_partition in lagging[-MAX_TIMESTAMP_LOOKUPS:]},
     )
     return [
@@ -129,46 +135,21 @@ async def _committed(cluster: ClusterClient, group_id: str, kind: str) -> dict[_
     return {} if kind == SHARE else await Groups(cluster).committed(group_id)
 
 
-class _Leader(NamedTuple):
-    """The partitions that one broker leads."""
-
-    partitions: list[_Partition]
-    ids: dict[str, bytes]
-    """Topic IDs by topic name."""
-
-    def by_topic(self) -> list[tuple[str, list[int]]]:
-        topics: dict[str, list[int]] = {}
-        for topic, partition in self.partitions:
-            topics.setdefault(topic, []).append(partition)
-        return [*topics.items()]
-
-
-async def _leaders(cluster: ClusterClient, partitions: Collection[_Partition]) -> dict[int, _Leader]:
-    """Group the partitions by leader, omitting partitions that have no leader."""
-    metadata = await cluster.metadata(sorted({topic for topic, _ in partitions}))
-    leaders: dict[int, _Leader] = {}
-    for topic in metadata.topics:
-        for partition in topic.partitions:
-            topic_partition = topic.name or "", partition.partition_index
-            if partition.leader_id >= 0 and topic_partition in partitions:
-                leader = leaders.setdefault(partition.leader_id, _Leader([], {}))
-                leader.partitions.append(topic_partition)
-                leader.ids[topic_partition[0]] = topic.topic_id
-    return leaders
-
-
 async def _end_offsets(
-    cluster: ClusterClient, leaders: Mapping[int, _Leader], *, is_stable: bool
+    cluster: ClusterClient, leaders: Mapping[int, _Led], *, is_stable: bool
 ) -> dict[_Partition, int]:
     return {
         (result.topic, result.partition): result.number
-        for node, leader in leaders.items()
-        async for result in list_offsets(cluster, node, leader.by_topic(), LATEST, is_stable=is_stable)
+        for node, led in leaders.items()
+        async for result in list_offsets(cluster, node, [*led.items()], LATEST, is_stable=is_stable)
     }
 
 
 async def _record_timestamps(
-    cluster: ClusterClient, leaders: Mapping[int, _Leader], fetch_offsets: Mapping[_Partition, int]
+    cluster: ClusterClient,
+    leaders: Mapping[int, _Led],
+    ids: Mapping[str, bytes],
+    fetch_offsets: Mapping[_Partition, int],
 ) -> dict[_Partition, int | None]:
     """Return the estimated timestamps of the records at the given offsets, or None if only transaction markers follow.
 
@@ -176,18 +157,13 @@ async def _record_timestamps(
     """
     timestamps: dict[_Partition, int | None] = {}
 
-    async def fetch_from(node: int, leader: _Leader) -> None:
-        names = {topic_id: name for name, topic_id in leader.ids.items()}
-        missing, size = (
-            {
-                topic_partition: fetch_offsets[topic_partition]
-                for topic_partition in leader.partitions
-                if topic_partition in fetch_offsets
-            },
-            0,
-        )
+    async def fetch_from(node: int, led: _Led) -> None:
+        names = {topic_id: name for name, topic_id in ids.items()}
+        partitions = [(topic, index) for topic, indexes in led.items() for index in indexes]
+        missing = {key: fetch_offsets[key] for key in partitions if key in fetch_offsets}
+        size = 0
         while missing and size < MAX_FETCH_BYTES:
-            response = await cluster.broker(node, _request(leader.ids, missing))
+            response = await cluster.broker(node, _request(ids, missing))
             count = len(missing)
             for topic in response.responses:
                 for partition_data in topic.partitions:
@@ -210,7 +186,7 @@ async def _record_timestamps(
             if len(missing) == count:
                 break
 
-    await asyncio.gather(*(fetch_from(node, leader) for node, leader in leaders.items()))
+    await asyncio.gather(*(fetch_from(node, led) for node, led in leaders.items()))
     return timestamps
 
 

@@ -6,11 +6,10 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from blumfeld.client.admin.bulk_queries import split_requests
+from blumfeld.client.admin.bulk_queries import request_offsets, split_requests
 from blumfeld.client.admin.topology import TopicPartition, by_topic
 from blumfeld.client.errors import RequestFailed
 from blumfeld.protocol.messages.list_offsets import LATEST
-from blumfeld.protocol.offsets import list_offsets_request
 
 if TYPE_CHECKING:
     from blumfeld.client.admin.gaps import Failure, Gaps
@@ -32,9 +31,7 @@ async def offsets_of_leader(
     """Return the offset at `timestamp`, or the error, of each partition that a broker leads."""
     results: dict[TopicPartition, int | Failure] = {}
     for batch in split_requests([*by_topic(led).items()]):
-        response = await cluster.broker(leader, list_offsets_request(batch, timestamp, read_committed=read_committed))
-        for topic in response.topics:
-            for entry in topic.partitions:
-                result = RequestFailed(entry.error_code, "listing offsets") if entry.error_code else entry.offset
-                results[TopicPartition(topic.name, entry.partition_index)] = result
+        for topic, entry in await request_offsets(cluster, leader, batch, timestamp, read_committed=read_committed):
+            result = RequestFailed(entry.error_code, "listing offsets") if entry.error_code else entry.offset
+            results[TopicPartition(topic, entry.partition_index)] = result
     return results

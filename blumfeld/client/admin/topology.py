@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.client.errors import RequestFailed, check, no_such_partition
@@ -140,6 +140,19 @@ def by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
     grouped: dict[str, list[int]] = {}
     for topic, index in partitions:
         grouped.setdefault(topic, []).append(index)
+    return grouped
+
+
+def by_leader(
+    topics: Iterable[MetadataResponse.Topic], only: Container[tuple[str, int]] | None = None
+) -> dict[int, dict[str, list[int]]]:
+    """Group the indexes of all partitions, or of those in `only`, by leader and topic. Omit offline partitions."""
+    grouped: dict[int, dict[str, list[int]]] = {}
+    for topic in topics:
+        name = topic.name or ""
+        for partition in topic.partitions:
+            if partition.leader_id >= 0 and (only is None or (name, partition.partition_index) in only):
+                grouped.setdefault(partition.leader_id, {}).setdefault(name, []).append(partition.partition_index)
     return grouped
 
 

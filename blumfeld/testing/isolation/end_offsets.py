@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from blumfeld.client.admin.bulk_queries import request_offsets
+from blumfeld.client.admin.topology import by_leader
 from blumfeld.client.consumer.consumer import LATEST
 from blumfeld.client.errors import check
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.offsets import list_offsets_request
 from blumfeld.registry import SCHEMAS_TOPIC
 from blumfeld.testing.view import TopicKey
 
@@ -26,22 +27,19 @@ async def read_end_offsets(
 
     async def attempt() -> dict[TopicKey, dict[int, int]]:
         keys: dict[str, TopicKey] = {}
-        by_leader: dict[int, dict[str, list[int]]] = {}
+        topics = []
         for topic in (await client.metadata()).topics:
             if topic.name and not topic.is_internal and not (skips_registry and topic.name == SCHEMAS_TOPIC):
                 keys[topic.name] = TopicKey(topic.name, topic.topic_id)
+                topics.append(topic)
                 for partition in topic.partitions:
-                    if partition.leader_id >= 0:
-                        led = by_leader.setdefault(partition.leader_id, {})
-                        led.setdefault(topic.name, []).append(partition.partition_index)
-                    elif not skips_offline:
+                    if partition.leader_id < 0 and not skips_offline:
                         check(ErrorCode.LEADER_NOT_AVAILABLE, f"{topic.name}-{partition.partition_index}")
         ends: dict[TopicKey, dict[int, int]] = {key: {} for key in keys.values()}
-        for leader, led in by_leader.items():
-            for result in (await client.broker(leader, list_offsets_request(led.items(), LATEST))).topics:
-                for entry in result.partitions:
-                    check(entry.error_code, f"offsets of {result.name}-{entry.partition_index}")
-                    ends[keys[result.name]][entry.partition_index] = entry.offset
+        for leader, led in by_leader(topics).items():
+            for name, entry in await request_offsets(client, leader, led.items(), LATEST):
+                check(entry.error_code, f"offsets of {name}-{entry.partition_index}")
+                ends[keys[name]][entry.partition_index] = entry.offset
         return ends
 
     return await client.retry(attempt)
