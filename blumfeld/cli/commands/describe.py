@@ -14,13 +14,13 @@ from blumfeld.cli.common.gap_output import UNKNOWN, print_gaps
 from blumfeld.cli.common.output import json_option, show
 from blumfeld.cli.common.session import client_command
 from blumfeld.client.admin.backlog import topic_offsets
+from blumfeld.client.admin.configs import ConfigResourceType, config_resources
 from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import check
 from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 from blumfeld.protocol.primitives import uuid_to_text
 
-TOPIC_RESOURCE = 2
 DYNAMIC_TOPIC_CONFIG = 1
 
 
@@ -43,11 +43,7 @@ async def command(cluster: ClusterClient, topic: str, as_json: bool, all_configs
       blumfeld describe orders
     """
     found = await cluster.topic(topic, leading=())
-    request = DescribeConfigsRequest(
-        resources=[
-            DescribeConfigsRequest.Resource(resource_type=TOPIC_RESOURCE, resource_name=topic, configuration_keys=None)
-        ]
-    )
+    request = DescribeConfigsRequest(resources=config_resources(ConfigResourceType.TOPIC, [topic]))
     result = (await cluster.any_broker(request)).results[0]
     if as_json or not sys.stdout.isatty():  # a program must not mistake unreadable configs for none
         check(result.error_code, f"configs of {topic}", result.error_message)

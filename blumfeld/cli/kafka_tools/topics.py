@@ -15,7 +15,6 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.metadata import MetadataResponse
 
 DEFAULT_CONFIG = 5
-TOPIC_RESOURCE = 2
 _FILTERS = (
     "under-replicated-partitions",
     "unavailable-partitions",
@@ -120,7 +119,7 @@ async def _create_topic(cluster: ClusterClient, options: Namespace) -> None:
         print(f"Created topic {options.topic}.")
         connection = command_options(cluster.bootstrap_servers, options.command_config)
         if warning := await min_isr_warning(cluster, options.topic, connection):
-            warn(warning)
+            warn(str(warning))
 
 
 async def _alter_topics(cluster: ClusterClient, options: Namespace) -> None:
@@ -169,13 +168,12 @@ async def _describe_topics(cluster: ClusterClient, options: Namespace) -> None:
 
 async def _configs(cluster: ClusterClient, topic: str) -> dict[str, str | None]:
     """Return the topic's configs, except those that DescribeConfigs reports as built-in defaults (DEFAULT_CONFIG)."""
+    from blumfeld.client.admin.configs import ConfigResourceType, config_resources
     from blumfeld.protocol.errors import ErrorCode
     from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 
-    resource = DescribeConfigsRequest.Resource(
-        resource_type=TOPIC_RESOURCE, resource_name=topic, configuration_keys=None
-    )
-    found = (await cluster.any_broker(DescribeConfigsRequest(resources=[resource]))).results[0]
+    request = DescribeConfigsRequest(resources=config_resources(ConfigResourceType.TOPIC, [topic]))
+    found = (await cluster.any_broker(request)).results[0]
     if found.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
         warn(f"the configs of {topic} are unknown: the user is not authorized for DescribeConfigs.")
     return {config.name: config.value for config in found.configs if config.config_source != DEFAULT_CONFIG}

@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 import click
 
 from blumfeld.cli.registry.registry_options import RegistryOptions
-from blumfeld.client.admin.configs import ConfigResourceType
+from blumfeld.client.admin.configs import ConfigResourceType, config_resources
 from blumfeld.client.errors import ClientError, NodeConnectionError
 from blumfeld.config.listeners import format_host
 from blumfeld.env.threads import run_in_daemon_thread
@@ -82,15 +82,11 @@ async def find_registry(cluster: ClusterClient, *, is_required: bool = False) ->
 async def _advertised_url(cluster: ClusterClient, metadata: MetadataResponse, *, is_required: bool) -> str | None:
     """Return the first URL that a broker advertises. A broker that was restarted on its own advertises none."""
     for broker in sorted(metadata.brokers, key=lambda broker: broker.node_id):
-        resource = DescribeConfigsRequest.Resource(
-            resource_type=ConfigResourceType.BROKER,
-            resource_name=str(broker.node_id),
-            configuration_keys=[URL_PROPERTY],
-        )
+        resources = config_resources(ConfigResourceType.BROKER, [str(broker.node_id)], [URL_PROPERTY])
         with suppress(ClientError, NodeConnectionError, ProtocolError, TimeoutError):
             with closing(cluster.connection_to(broker.node_id)) as connection:  # a timeout must not affect others
                 async with asyncio.timeout(TIMEOUT_S):
-                    response = await connection.send(DescribeConfigsRequest(resources=[resource]))
+                    response = await connection.send(DescribeConfigsRequest(resources=resources))
             if is_required and response.results[0].error_code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
                 raise UnusableRegistry(
                     "The user is not authorized to look up the cluster's schema registry. Grant it DescribeConfigs on "

@@ -84,6 +84,14 @@ class ConfigEntry:
     """The (source, name, value) of each config that can supply the value, highest precedence first."""
 
 
+def config_resources(
+    resource_type: ConfigResourceType, names: Iterable[str], keys: list[str] | None = None
+) -> list[DescribeConfigsRequest.Resource]:
+    """Return the resources of a DescribeConfigs request for the config `keys`, or for all configs by default."""
+    resource = DescribeConfigsRequest.Resource
+    return [resource(resource_type=resource_type, resource_name=name, configuration_keys=keys) for name in names]
+
+
 class Configs:
     """An admin client for DescribeConfigs and IncrementalAlterConfigs requests."""
 
@@ -95,10 +103,8 @@ class Configs:
 
         For a broker, `name` is the broker ID, or EVERY_BROKER for the cluster-wide defaults.
         """
-        resource = DescribeConfigsRequest.Resource(
-            resource_type=resource_type, resource_name=name, configuration_keys=None
-        )
-        request = DescribeConfigsRequest(resources=[resource], include_synonyms=True, include_documentation=True)
+        resources = config_resources(resource_type, [name])
+        request = DescribeConfigsRequest(resources=resources, include_synonyms=True, include_documentation=True)
 
         async def attempt() -> list[ConfigEntry]:
             result = (await self._send(resource_type, name, request)).results[0]
@@ -126,12 +132,7 @@ class Configs:
 
         Those that do not exist, or that the client is not authorized to describe, are omitted.
         """
-        config_keys = list(keys)
-        resource_class = DescribeConfigsRequest.Resource
-        resources = [
-            resource_class(resource_type=resource_type, resource_name=name, configuration_keys=config_keys)
-            for name in names
-        ]
+        resources = config_resources(resource_type, names, list(keys))
         values = {}
         for start in range(0, len(resources), _TOPICS_PER_REQUEST):
             request = DescribeConfigsRequest(resources=resources[start : start + _TOPICS_PER_REQUEST])

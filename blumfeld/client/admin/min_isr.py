@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.client.admin.configs import ConfigResourceType
+from blumfeld.client.admin.configs import ConfigResourceType, config_resources
 from blumfeld.client.admin.topology import PartitionState, TopicPartition, describe_partitions
 from blumfeld.client.errors import ClientError, NodeConnectionError, check
 from blumfeld.config.min_isr import ORIGIN_PREFIX, SOURCES, Advice, MinIsr
@@ -48,10 +48,8 @@ async def check_min_isr(
 
 async def _describe(cluster: ClusterClient, topic: str, leader: int, options: str) -> MinIsr:
     """Ask a leader for its value, which can differ from that of other brokers."""
-    resource = DescribeConfigsRequest.Resource(
-        resource_type=ConfigResourceType.TOPIC, resource_name=topic, configuration_keys=[MIN_ISR]
-    )
-    request = DescribeConfigsRequest(resources=[resource], include_documentation=True)
+    resources = config_resources(ConfigResourceType.TOPIC, [topic], [MIN_ISR])
+    request = DescribeConfigsRequest(resources=resources, include_documentation=True)
 
     async def attempt() -> MinIsr:
         result = (await cluster.broker(leader, request, timeout_ms=_REQUEST_TIMEOUT_MS)).results[0]
