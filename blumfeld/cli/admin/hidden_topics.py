@@ -7,7 +7,8 @@ import re
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from blumfeld.client.admin.gaps import LAST_REQUEST_TIMEOUT_MS, first_names
+from blumfeld.client.admin.gap_list import first_names
+from blumfeld.client.admin.gaps import LAST_REQUEST_TIMEOUT_MS
 from blumfeld.client.admin.rights import denied_topics, hidden_topics_of, is_cluster_denied, may_have_authorizer
 from blumfeld.client.errors import ClientError, NodeConnectionError
 from blumfeld.env.printable import warn

@@ -21,7 +21,7 @@ from blumfeld.cli.servers.broker_options import Integer
 from blumfeld.cli.servers.startup_errors import report_startup_errors
 from blumfeld.client.admin.elections import elect_leaders
 from blumfeld.client.admin.features import describe_features
-from blumfeld.client.admin.gaps import first_names
+from blumfeld.client.admin.gap_list import first_names
 from blumfeld.client.admin.nodes import quorum
 from blumfeld.client.admin.placement import Assignment, NotEnoughBrokers, drain
 from blumfeld.client.admin.reassignments import alter_reassignments

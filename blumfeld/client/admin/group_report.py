@@ -7,7 +7,8 @@ from dataclasses import dataclass, fields
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 
-from blumfeld.client.admin.gaps import Gaps, first_names
+from blumfeld.client.admin.gap_list import first_names
+from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.admin.partition_offsets import end_offsets
 from blumfeld.client.admin.rights import is_cluster_denied, may_have_authorizer
 from blumfeld.client.admin.share_groups import Position, positions_of

@@ -6,7 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from blumfeld.client.admin.gaps import MAX_NAMED, Gaps
+from blumfeld.client.admin.gap_list import MAX_NAMED
+from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.admin.group_report import GroupReport
 from blumfeld.client.admin.share_groups import Position
 from blumfeld.client.admin.topology import TopicPartition
