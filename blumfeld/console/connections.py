@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+from blumfeld.env.printable import join_first
 from blumfeld.protocol.errors import ErrorCode
 
 RECENT_MS: Final = 60_000
@@ -159,6 +160,4 @@ def group_into_clients(responses: Mapping[int, Iterable[Mapping[str, Any]]]) -> 
 
 def abbreviate(names: Iterable[str], limit: int = 3) -> str:
     """Join the first `limit` names in sorted order and count the rest, as in `bills, orders and 4 more`."""
-    ordered = sorted(names)
-    more = len(ordered) - limit
-    return ", ".join(ordered[:limit]) + (f" and {more} more" if more > 0 else "")
+    return join_first(sorted(names), limit)

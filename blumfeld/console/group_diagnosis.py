@@ -20,6 +20,7 @@ from blumfeld.console.pages.clients import ClientList, client_name, client_url, 
 from blumfeld.console.progress import STALL_S
 from blumfeld.console.templating import url
 from blumfeld.console.texts import duration
+from blumfeld.env.printable import counted
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -134,7 +135,7 @@ def _not_reading(group: Group, offsets: Sequence[PartitionLag]) -> list[Diagnosi
         return []
     names = ", ".join(f"{partition.topic}-{partition.partition}" for partition in unassigned[:MAX_LISTED])
     unlisted = len(unassigned) - MAX_LISTED
-    more = f" and {unlisted} more partition{'' if unlisted == 1 else 's'}" if unlisted > 0 else ""
+    more = f" and {counted(unlisted, 'more partition')}" if unlisted > 0 else ""
     reason = "no member subscribes to the topic"
     return [Diagnosis(f"There are unconsumed records in {names}{more}, but no member is assigned: {reason}.")]
 

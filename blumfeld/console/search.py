@@ -33,6 +33,7 @@ from blumfeld.console.internal_records import decode_internal
 from blumfeld.console.live_tail import continue_tail, format_log, parse_log
 from blumfeld.console.templating import url
 from blumfeld.env.clock import SystemClock
+from blumfeld.env.printable import join_first
 from blumfeld.protocol.dead_letters import Origin
 from blumfeld.protocol.internal_topics import INTERNAL_TOPICS
 from blumfeld.schemas.wire_format import read_frame
@@ -518,9 +519,8 @@ def missing_partitions_notice(search: Search, topic: Topic) -> str:
     """
     requested = range(topic.partitions) if search.partition is None else (search.partition,)
     missing = [index for index in requested if index not in topic.extents]
-    more = f" and {len(missing) - 5} more" if len(missing) > 5 else ""
     noun = "partition" if len(missing) == 1 else "partitions"
-    return f"Skipped {noun} {', '.join(map(str, missing[:5]))}{more} because no leader responded." if missing else ""
+    return f"Skipped {noun} {join_first(missing, 5)} because no leader responded." if missing else ""
 
 
 def deleted_records_notice(firsts: Mapping[int, int], topic: Topic) -> str:

@@ -1,4 +1,6 @@
-"""Escape the control characters in text that users choose, such as keys, headers and IDs, and print warnings.
+"""Escape the control characters in text that users choose, such as keys, headers and IDs.
+
+The module also prints warnings, and formats the counts and lists in messages.
 
 Invariant: after `escape_terminal_output`, nothing that is written to `sys.stdout` or `sys.stderr` can control a
 terminal, so commands and loggers need not escape their output. Pipes and files get the text unchanged. Code that draws
@@ -10,7 +12,7 @@ from __future__ import annotations
 import io
 import shlex
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, TextIO, cast
 
 
@@ -30,6 +32,17 @@ def quote(word: str) -> str:
         return shlex.quote(word)
     data = word.encode(errors="surrogateescape")
     return "$'" + "".join(chr(b) if 32 <= b < 127 and b not in b"'\\!" else f"\\x{b:02x}" for b in data) + "'"
+
+
+def counted(count: int, noun: str) -> str:
+    """Return a number with its noun, such as `1 record` or `2 records`."""
+    return f"{count} {noun}{'s' * (count != 1)}"
+
+
+def join_first(items: Sequence[object], limit: int) -> str:
+    """Join the first `limit` items and count the rest, as in `bills, orders and 4 more`."""
+    more = f" and {len(items) - limit} more" if len(items) > limit else ""
+    return ", ".join(map(str, items[:limit])) + more
 
 
 def warn(text: str) -> None:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.cluster.metadata.cluster import BrokerRegistration, ClusterImage
 from blumfeld.cluster.raft.io import backups
+from blumfeld.env.printable import join_first
 from blumfeld.recovery.election_advice import unclean_elections
 from blumfeld.recovery.leaders import choose_leaders
 from blumfeld.recovery.stored_metadata import back_up, write_metadata
@@ -71,7 +72,8 @@ def add_rewrite(
     repair.steps += [partial(write_metadata, node, position, image, voters) for node in nodes if node.id in voters.ids]
     repair.steps += [partial(recover_logs, node) for node in brokers.values()]
     repair.changes.append(
-        f"Write metadata with {len(draft.topic_ids)} topic(s) and the voter(s) {_listed(sorted(voters.ids))}"
+        f"Write metadata with {len(draft.topic_ids)} topic(s) "
+        f"and the voter(s) {join_first(sorted(voters.ids), _LISTED)}"
     )
     for node in nodes:
         if node.id not in voters.ids:
@@ -81,7 +83,7 @@ def add_rewrite(
             )
             repair.steps.append(partial(backups.clear, node.env.disk, node.metadata_directory))
     if offline:
-        names = _listed([f"{topic}-{index}" for topic, index in offline])
+        names = join_first([f"{topic}-{index}" for topic, index in offline], _LISTED)
         repair.findings.append(
             f"{len(offline)} partition(s) have no in-sync replica on the repaired nodes and may stay offline: {names}"
         )
@@ -100,7 +102,3 @@ def _all_fenced(cluster: ClusterImage, nodes: Collection[StoppedNode], offset: i
         known = brokers.get(node.id) or BrokerRegistration(node.id, offset - 1, node.env.entropy.uuid(), {}, {})
         brokers[node.id] = known._replace(directories=tuple(node.directory_ids.values()))
     return ClusterImage(brokers, {})
-
-
-def _listed(items: Sequence[object]) -> str:
-    return ", ".join(map(str, items[:_LISTED])) + (f" and {len(items) - _LISTED} more" if len(items) > _LISTED else "")

@@ -21,9 +21,9 @@ from blumfeld.checks.crash.run import Run
 from blumfeld.checks.crash.scenarios import SCENARIOS, Scenario
 from blumfeld.checks.crash.verdict.judge import judge
 from blumfeld.checks.crash.verdict.outcome import KINDS, Evidence, Experiment, Outcome
-from blumfeld.checks.crash.wording import counted
 from blumfeld.client.errors import ClientError
 from blumfeld.control.evidence.events import Write
+from blumfeld.env.printable import counted
 from blumfeld.rpc.node_client import NodeConnectionError
 
 MAX_TOPICS: Final = 8

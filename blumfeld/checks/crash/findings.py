@@ -13,7 +13,8 @@ from blumfeld.checks.crash.timeline import timeline
 from blumfeld.checks.crash.verdict.content import PROBE, is_topic, place_name
 from blumfeld.checks.crash.verdict.expectation import Expectation, ignored_in
 from blumfeld.checks.crash.verdict.fields import is_selected
-from blumfeld.checks.crash.wording import affected, counted, effects_in, missing
+from blumfeld.checks.crash.wording import affected, effects_in, missing
+from blumfeld.env.printable import counted, join_first
 
 if TYPE_CHECKING:
     from blumfeld.checks.crash.baseline import Baseline, Service
@@ -149,5 +150,4 @@ def clean_gaps(service: Service, baseline: Baseline) -> Iterator[str]:
 
 
 def _sources(record: RunRecord, indexes: Sequence[int]) -> str:
-    named = ", ".join(record.fed[index].source for index in indexes[:MAX_NAMED_INPUTS])
-    return named + f" and {len(indexes) - MAX_NAMED_INPUTS} more" * (len(indexes) > MAX_NAMED_INPUTS)
+    return join_first([record.fed[index].source for index in indexes], MAX_NAMED_INPUTS)

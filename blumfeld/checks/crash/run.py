@@ -24,8 +24,8 @@ from blumfeld.checks.crash.output import ServiceOutput
 from blumfeld.checks.crash.processes import Instance, run_shell  # type: ignore[attr-defined, unused-ignore]
 from blumfeld.checks.crash.verdict.content import Content, probe_lines
 from blumfeld.checks.crash.verdict.record import FaultKind, Fed, Partition, RunRecord, Snapshot
-from blumfeld.checks.crash.wording import counted
 from blumfeld.control.evidence.events import Begin, Closed, Commit, End, Event, Member
+from blumfeld.env.printable import counted
 
 INSTANCE_VARIABLE: Final = "BLUMFELD_INSTANCE"
 HELD_COMMIT: Final = "{commit}"

@@ -7,9 +7,9 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
-from blumfeld.checks.crash.wording import counted
 from blumfeld.checks.events import offsets
 from blumfeld.control.evidence.events import NO_RESPONSE, Commit, End, Event, Read, Write
+from blumfeld.env.printable import counted
 
 MAX_LINES: Final = 16
 LINES_BEFORE_FAULT: Final = 4

@@ -7,14 +7,10 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from blumfeld.checks.crash.verdict.content import PROBE, has_rows, is_topic, place_name
+from blumfeld.env.printable import counted
 
 if TYPE_CHECKING:
     from blumfeld.checks.crash.verdict.outcome import Outcome
-
-
-def counted(count: int, noun: str) -> str:
-    """Return a number with its noun, such as `1 record` or `2 records`."""
-    return f"{count} {noun}{'s' * (count != 1)}"
 
 
 def effects_in(place: str, count: int) -> str:

@@ -32,6 +32,7 @@ from blumfeld.client.producer.partitioner import PARTITIONERS
 from blumfeld.client.producer.sender import Sender
 from blumfeld.client.producing import RandomStartProducer
 from blumfeld.env.clock import SystemClock
+from blumfeld.env.printable import counted
 from blumfeld.env.threads import run_in_daemon_thread
 from blumfeld.protocol.compression import Codec
 from blumfeld.rpc.node_client import NodeConnectionError
@@ -306,10 +307,10 @@ class _Report:
     def summarize(self, sender: LineSender, encoder: RecordEncoder | None, encoding: str | None) -> None:
         options, sent, (partition, offset) = self._options, sender.sent, sender.position
         at = f" (partition {partition}, offset {offset})" if options.partitioner and sent == 1 and offset >= 0 else ""
-        records = f"{sent} {'tombstone' if options.tombstone else 'record'}{'' if sent == 1 else 's'}"
+        records = counted(sent, "tombstone" if options.tombstone else "record")
         values = encoder.encoders.get("value") if encoder and not (options.from_json or options.tombstone) else None
         schema = f" with {values.title}" if values else ""
         source = f" (converted from {encoding})" if encoding not in (None, AS_BYTES, options.encoding) else ""
         blank = encoder.skipped_lines if encoder else 0
-        skipped = f"; skipped {blank} blank line{'' if blank == 1 else 's'}" if blank else ""
+        skipped = f"; skipped {counted(blank, 'blank line')}" if blank else ""
         click.echo(f"Produced {records} to {options.topic}{at}{schema}{source}{skipped}", err=True)

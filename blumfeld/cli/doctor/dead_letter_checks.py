@@ -18,7 +18,7 @@ from blumfeld.client.admin.features import describe_features
 from blumfeld.client.errors import ClientError, NodeConnectionError
 from blumfeld.config.dead_letters import AUTO_CREATE, COPY_RECORDS, PREFIX, TOPIC_ENABLE, queue_name_error
 from blumfeld.config.group_options import DEAD_LETTER_TOPIC
-from blumfeld.env.printable import printable, quote
+from blumfeld.env.printable import join_first, printable, quote
 from blumfeld.protocol.dead_letters import OVER_LIMIT, Origin
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.records import Record, build_batch
@@ -40,8 +40,7 @@ async def check_dead_letter_queues(cluster: ClusterClient, options: str) -> list
         return [_not_checked(str(error))]
     problems = []
     for problem, names in groups.items():
-        more = f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else ""
-        problems.append(problem._replace(found=f"group(s) {', '.join(names[:MAX_NAMED])}{more}: {problem.found}"))
+        problems.append(problem._replace(found=f"group(s) {join_first(names, MAX_NAMED)}: {problem.found}"))
     return problems
 
 

@@ -17,6 +17,7 @@ from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumer
 from blumfeld.client.consumer.time_lookup import first_offsets_at
 from blumfeld.client.errors import ClientError, RequestFailed, check, naming_changes
 from blumfeld.client.groups import SHARE, STREAMS, Groups
+from blumfeld.env.printable import counted
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
 from blumfeld.protocol.messages.delete_groups import DeleteGroupsRequest
@@ -141,7 +142,7 @@ class GroupNotEmpty(ClientError):
     """Raised when an operation requires an empty group, but the group has active members."""
 
     def __init__(self, group_id: str, count: int = 0) -> None:
-        members_text = f"{count} member{'' if count == 1 else 's'}" if count else "members"
+        members_text = counted(count, "member") if count else "members"
         super().__init__(
             f"group {group_id} has {members_text} and must be inactive for this operation: stop its consumers first"
         )

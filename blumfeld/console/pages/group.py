@@ -26,6 +26,7 @@ from blumfeld.console.progress import UNKNOWN_LAG, progress_status
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.templating import url
 from blumfeld.console.visit import Visit
+from blumfeld.env.printable import counted
 
 page = Page("Lag", "/groups/group?id={id}", menu="group", order=10)
 
@@ -102,7 +103,7 @@ def ranges(topic_partitions: Iterable[Partition]) -> str:
                 runs.append([partition])
         words.append(f"{topic} {', '.join('–'.join(map(str, run)) for run in runs)}")
     more = len(topics) - MAX_TOPICS
-    return "; ".join(words) + (f" and {more} more topic{'' if more == 1 else 's'}" if more > 0 else "")
+    return "; ".join(words) + (f" and {counted(more, 'more topic')}" if more > 0 else "")
 
 
 def _reset_url(name: str, topic: str, partition: int, offset: int) -> str:

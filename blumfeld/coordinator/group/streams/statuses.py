@@ -8,6 +8,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import TYPE_CHECKING, NamedTuple
 
+from blumfeld.env.printable import join_first
 from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatResponse
 
 if TYPE_CHECKING:
@@ -43,6 +44,4 @@ def status(code: StatusCode, detail: str) -> Status:
 
 def format_names(names: Iterable[str]) -> str:
     """Format the first few names in sorted order, followed by the number of omitted names."""
-    sorted_names = sorted(names)
-    more = f" and {len(sorted_names) - NAMES_SHOWN} more" if len(sorted_names) > NAMES_SHOWN else ""
-    return ", ".join(sorted_names[:NAMES_SHOWN]) + more
+    return join_first(sorted(names), NAMES_SHOWN)
