@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 import click
@@ -155,13 +156,26 @@ def parse_rules(text: str) -> list[AclBinding]:
     try:
         context = _rule_parser.make_context("--acl", shlex.split(text))
         selection = read_selection(context.params)
-        rules = selection.rules()
+        rules = _stored_rule(text, context.params) or selection.rules()
     except (click.UsageError, ValueError) as error:
         message = error.format_message() if isinstance(error, click.UsageError) else str(error)
         raise click.BadParameter(f"{text!r}: {message}") from error
     for warning in selection.warnings():
         warn(f"ACL rule {text!r}: {warning}")
     return rules
+
+
+def _stored_rule(text: str, values: Mapping[str, Any]) -> list[AclBinding]:
+    """Return the ACL for which `format_rule` gives `text`, if there is one.
+
+    A broker also stores operations that `kafka-acls` refuses, such as Write on a group, and a clone must keep them.
+    """
+    with suppress(ValueError):
+        (operation,) = values["operations"]
+        (rule,) = read_selection({**values, "operations": (Operation.ALL,)}).rules()
+        if format_rule(stored := rule._replace(operation=operation)) == text:
+            return [stored]
+    return []
 
 
 def format_rule(rule: AclBinding) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 import pytest
 
-from blumfeld.launch.security.acl_options import parse_rules
+from blumfeld.launch.security.acl_options import format_rule, parse_rules
 from blumfeld.security.acls import Operation, PatternType, Permission, ResourceType
 
 
@@ -105,3 +105,11 @@ def test_invalid_options_are_rejected_with_the_reason(text: str, message: str) -
 def test_a_part_without_effect_causes_a_warning(text: str, warning: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert parse_rules(text)
     assert warning in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("resource", ["--topic t", "--group g --prefixed", "--transactional-id i", "--cluster"])
+@pytest.mark.parametrize("principal", ["alice", "--deny-principal User:alice"])
+def test_every_acl_that_a_broker_can_store_is_parsed_as_it_was_formatted(principal, resource):
+    (rule,) = parse_rules(f"{principal} {resource}")
+    for stored in (rule._replace(operation=each) for each in Operation if each > Operation.ANY):
+        assert parse_rules(format_rule(stored)) == [stored]
