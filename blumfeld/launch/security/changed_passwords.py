@@ -12,7 +12,7 @@ from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError, LoginFailed, NodeConnectionError
 from blumfeld.env.environment import Env
 from blumfeld.env.printable import quote
-from blumfeld.launch.security.users import accept_passwords, jaas_config, saved_passwords
+from blumfeld.launch.security.users import accept_passwords, jaas_config, saved_passwords, warn_of_seed_password
 from blumfeld.launch.seed.seed_file import superuser_properties
 from blumfeld.node.cluster_security import NODES, ClusterSecurity
 from blumfeld.node.errors import StartError
@@ -26,7 +26,12 @@ async def confirm(security: ClusterSecurity, bootstrap_servers: str) -> None:
     """Log in with each password that differs from the saved one, and then save them. Raises StartError and OSError."""
     saved = saved_passwords(security)
     for name, password in security.unconfirmed_users.items():
-        if password != saved[name] and not await _is_accepted(security, bootstrap_servers, name, password):
+        if password == saved[name] or await _is_accepted(security, bootstrap_servers, name, password):
+            continue
+        if name in security.overridden_seed_users:
+            security.unconfirmed_users[name] = saved[name]
+            warn_of_seed_password(name)
+        else:
             raise StartError(
                 f"The cluster refuses the given password of {name}, so the saved one is kept. --user creates SCRAM "
                 f"users only in a new cluster. Give the current password with --user {quote(name)}:PASSWORD, and "

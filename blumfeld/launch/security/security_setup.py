@@ -63,7 +63,9 @@ def set_up_security(
     if users or (seed and seed.users) or security.read_saved("users.json"):
         from blumfeld.launch.security.users import enable_users, with_seed_users
 
-        named = with_seed_users(security, users, seed.users if seed else {}, is_new=is_new)
+        named = with_seed_users(
+            security, users, seed.users if seed else {}, is_new=is_new, confirms_passwords=confirms_passwords
+        )
         if is_new and (needs_superuser or seed is not None):
             named[NODES] = security.files[NODES_SECRET]
         enable_users(security, named, mechanism, is_new=is_new, confirms_passwords=confirms_passwords)

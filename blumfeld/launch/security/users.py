@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.config.properties import escape
 from blumfeld.env.printable import warn
 from blumfeld.launch.text_files import read_text_file
+from blumfeld.node.cluster_security import NODES
 from blumfeld.node.errors import StartError
 from blumfeld.node.private_files import write_privately
 from blumfeld.security.sasl.jaas import format_login_module
@@ -78,23 +79,36 @@ def _lines_of(path: str) -> list[tuple[str, str]]:
 
 
 def with_seed_users(
-    security: ClusterSecurity, users: Mapping[str, str], seeded: Mapping[str, str], *, is_new: bool
+    security: ClusterSecurity,
+    users: Mapping[str, str],
+    seeded: Mapping[str, str],
+    *,
+    is_new: bool,
+    confirms_passwords: bool = False,
 ) -> dict[str, str]:
     """Return `users` followed by a seed's users. A password in `users` takes precedence.
 
-    An existing SCRAM user who was created with the seed's password keeps it, with a warning.
+    An existing SCRAM user who was created with the seed's password keeps it, with a warning. With `confirms_passwords`,
+    a login decides that later.
     """
     saved = {} if is_new else json.loads(security.read_saved(FILE) or "{}")
     existing = saved["users"] if saved.get("mechanism") in SCRAM_MECHANISMS else {}
     merged = dict(users)
     for name, password in seeded.items():
         if merged.setdefault(name, password) != password and existing.get(name) == password:
-            merged[name] = password
-            warn(
-                f"--user {name} has no effect, because this user was created with the seed's password. "
-                f"Change the password with `blumfeld users set {name}`."
-            )
+            if confirms_passwords and NODES in existing:  # otherwise the registry would use a wrong password
+                security.overridden_seed_users.add(name)
+            else:
+                merged[name] = password
+                warn_of_seed_password(name)
     return merged
+
+
+def warn_of_seed_password(name: str) -> None:
+    warn(
+        f"--user {name} has no effect, because this user was created with the seed's password. "
+        f"Change the password with `blumfeld users set {name}`."
+    )
 
 
 def enable_users(

@@ -79,3 +79,16 @@ def test_the_registry_starts_with_the_new_password(tmp_path, options):
     assert "refuses the given password" in failed_start_output(*data, *registry, "--user", "ann:wrong")
     with running(tmp_path, *data, *registry):
         run_users()
+
+
+@pytest.mark.slow
+def test_a_user_option_gives_the_new_password_of_a_user_in_the_seed(tmp_path):
+    (seed := tmp_path / "seed.yaml").write_text("users: {ann: initial}")
+    options, file = ("--data", str(tmp_path / "data"), "--seed", str(seed)), tmp_path / "data/guard/java.properties"
+    with running(tmp_path, *options):
+        CliRunner().invoke(users.command, ["set", "ann", "--password", "rotated", "--command-config", str(file)])
+    with running(tmp_path, *options, "--user", "ann:wrong") as broker:
+        assert "--user ann has no effect" in broker.output
+        assert '"initial"' in file.read_text()
+    with running(tmp_path, *options, "--user", "ann:rotated"):
+        assert '"rotated"' in file.read_text()
