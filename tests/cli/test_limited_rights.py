@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import json
+from functools import partial
 from typing import NamedTuple
 
 import pytest
 
 from blumfeld.cli.kafka_tools import TOOLS
+from blumfeld.cli.registry.registry_discovery import UnusableRegistry, _is_same_cluster
 from blumfeld.client.admin.acls import Operation, ResourceType
 from blumfeld.client.admin.transactions import HANGING_AFTER_MS
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import RequestFailed
 from blumfeld.launch.seed.seed_file import Seed, SeedTopic, apply_seed
+from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
 from tests.helpers.command_tree import native_commands
 from tests.helpers.limited_rights import ADMIN, DEVELOPER, OPERATOR, limited_rights
 from tests.helpers.outages import FAILOVER_S
@@ -57,6 +60,8 @@ UNCHANGING = {
         "groups hr-share": GROUP,
         "groups hr-app --members": GROUP,
         "groups pay-blind": succeeds("not authorized to describe their topics"),
+        "groups pay-app --export": succeeds("pay,0,3", OMITS_HR),
+        "groups pay-app --reset --to-latest": succeeds(OMITS_HR),
         "groups pay-blind --export": fails("that the user is authorized to see"),
         "groups pay-blind --reset --to-latest --execute": succeeds("that the user is authorized to see"),
         "groups pay-blind --delete --topic hr": succeeds("no offsets of hr were deleted"),
@@ -74,10 +79,10 @@ UNCHANGING = {
         "kafka-topics --describe": succeeds("Topic: pay", "the configs of shared are unknown"),
         "kafka-topics --describe --topic hr": fails(MAY_EXIST),
         "kafka-topics --delete --topic hr --if-exists": succeeds(MAY_EXIST),
-        "kafka-configs --describe --entity-type groups": fails("group pay-app are", "group hr-app (GROUP_AUTH"),
+        "kafka-configs --describe --entity-type groups": GROUP,
         "kafka-configs --describe --topic hr": succeeds(MAY_EXIST),
         "kafka-configs --alter --topic shared --add-config flush.ms=5": TOPIC,
-        f"{GROUPS} --describe --all-groups": fails("pay-mixed       shared", "group hr-app (GROUP_AUTH"),
+        f"{GROUPS} --describe --all-groups": GROUP,
         f"{GROUPS} --describe --group hr-app": GROUP,
         f"{GROUPS} --reset-offsets --group pay-blind --all-topics --to-latest": succeeds("authorized to see"),
         "kafka-get-offsets --topic hr": fails(MAY_EXIST),
@@ -211,6 +216,83 @@ def test_a_user_with_all_rights_gets_no_warning(shared, line):
 @pytest.mark.parametrize("line", PARTIAL_CHANGES)
 def test_a_change_that_is_denied_in_part_names_what_it_has_changed(cluster, line):
     check(cluster.run_as(OPERATOR, line), fails("AUTHORIZATION_FAILED", PARTIAL_CHANGES[line]))
+
+
+@pytest.mark.parametrize("line", [f"{GROUPS} --describe --all-groups", "kafka-configs --describe --entity-type groups"])
+def test_a_kafka_tool_prints_a_denial_to_standard_output(shared, line):
+    assert "GROUP_AUTHORIZATION_FAILED" in shared.run_as(OPERATOR, line).out
+
+
+def test_a_kafka_tool_names_its_changes_on_standard_error(cluster):
+    result = cluster.run_as(OPERATOR, "kafka-topics --delete --topic pay,shared")
+    (error,) = result.out.splitlines()
+    assert "TOPIC_AUTHORIZATION_FAILED" in error
+    assert "Already deleted: pay." in result.err
+
+
+def test_the_assignment_of_a_classic_group_shows_whether_offsets_are_hidden(cluster):
+    cluster.join("pay-app", "pay", "hr")
+    cluster.join("pay-fresh", "pay")
+    for line in ("groups", "groups --verbose", "groups pay-app", "groups pay-app --verbose"):
+        result = cluster.run_as(DEVELOPER, line)
+        check(result, succeeds("the offsets of group pay-app in hr: the user is not authorized"))
+        assert "without a committed offset" not in result.err
+        assert "no leader" not in result.err
+    for line in ("groups", "groups pay-fresh", f"{GROUPS} --describe --group pay-fresh"):
+        assert "authorized" not in cluster.run_as(ADMIN, line).err
+
+
+async def create_streams_group(client, group, changelogs):
+    topology = StreamsGroupHeartbeatRequest.Topology
+    stores = [
+        topology.Subtopology.TopicInfo(name=name, partitions=0, replication_factor=0, topic_configs=[])
+        for name in changelogs
+    ]
+    unused = ("source_topic_regex", "repartition_sink_topics", "repartition_source_topics", "copartition_groups")
+    part = topology.Subtopology(
+        subtopology_id="0", source_topics=["pay"], state_changelog_topics=stores, **{name: [] for name in unused}
+    )
+    heartbeat = partial(StreamsGroupHeartbeatRequest, group_id=group, member_id="a", endpoint_information_epoch=0)
+    join = heartbeat(
+        member_epoch=0,
+        rebalance_timeout_ms=60_000,
+        process_id="a",
+        topology=topology(epoch=0, subtopologies=[part]),
+        active_tasks=[],
+        standby_tasks=[],
+        warmup_tasks=[],
+    )
+    for name in changelogs:
+        await client.create_topic(name, 1)
+    for request in join, heartbeat(member_epoch=-1):
+        assert not (await client.broker(await client.coordinator(group), request)).error_code
+
+
+def test_a_forbidden_internal_topic_is_not_skipped_silently(cluster):
+    cluster.universe.run(create_streams_group(cluster.client, "app", ["app-a-changelog", "app-b-changelog"]))
+    cluster.deny(DEVELOPER, ResourceType.TOPIC, "app-b")
+    cluster.deny(OPERATOR, ResourceType.TOPIC, "app-b", Operation.DELETE)
+    line = "groups app --delete --delete-internal-topics"
+    check(cluster.run_as(DEVELOPER, line), TOPIC)
+    check(cluster.run_as(OPERATOR, line), fails("deleted group app, deleted topic app-a-changelog."))
+
+
+def test_a_registry_with_a_forbidden_topic_is_not_called_foreign(shared):
+    async def compare():
+        client = ClusterClient(shared.envs[OPERATOR], shared.servers)
+        metadata = await client.metadata([])
+        identity = {"scope": {"clusters": {"kafka-cluster": metadata.cluster_id}}, "topic": {"name": "hr", "id": ""}}
+        await _is_same_cluster(client, metadata, identity)
+
+    with pytest.raises(UnusableRegistry, match="Describe on the topic 'hr'"):
+        shared.universe.run(compare(), on=OPERATOR)
+
+
+def test_an_abort_that_could_not_search_every_partition_fails():
+    with limited_rights(HANGING_AFTER_MS) as cluster:
+        result = cluster.run_as(OPERATOR, "transactions $producer --abort")
+        check(result, fails("shared-0: not authorized", "only in ledger-0"))
+        assert not result.out
 
 
 def test_a_change_with_two_steps_names_the_first(cluster):

@@ -13,6 +13,7 @@ from blumfeld.console.pages import pages
 from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from tests.console.surfer import ORIGIN, Surfer
 from tests.helpers.limited_rights import DEVELOPER, OPERATOR, limited_rights
+from tests.helpers.outages import HEALTHY, outage
 
 TOPIC, GROUP = ((403, f"{kind}_AUTHORIZATION_FAILED") for kind in ("TOPIC", "GROUP"))
 CLUSTER = 403, "CLUSTER_AUTHORIZATION_FAILED"
@@ -157,6 +158,35 @@ def test_a_group_that_reads_a_hidden_topic_is_not_caught_up():
     for group in ("hr-app", "hr-share", "pay-live"):
         assert rows[group]["progress"] == "lag unknown"
         assert rows[group]["members"] == "–"
+
+
+def test_a_classic_group_that_reads_a_hidden_topic_is_not_caught_up():
+    async def browse(surfer):
+        listing = await surfer.get("/groups")
+        progress = {row["group"]: row["progress"] for row in listing.rows()}
+        assert progress["pay-live"] == "backlog unknown"
+        assert progress["pay-blind"] == "no visible offsets"
+        for page in listing, await surfer.get("/groups/group?id=pay-live"):
+            assert "the offsets of group pay-live in hr" in page.text
+
+    with limited_rights() as cluster:
+        cluster.universe.run(GroupOffsets(cluster.client, "pay-live", "").reset([OffsetReset("pay", 0, -1, 10, 0)]))
+        cluster.universe.run(cluster.client.create_topic("empty", 1))
+        cluster.join("pay-live", "pay", "hr")
+        cluster.join("pay-blind", "empty")
+        visit(cluster, OPERATOR, browse)
+
+
+def test_without_an_authorizer_no_offsets_are_hidden():
+    async def browse():
+        await join(cluster.client, "idle", ["missing"])
+        async with Surfer(cluster.servers, env=cluster.env) as surfer:
+            await surfer.get("/groups")
+            await asyncio.sleep(2)
+            return {row["group"]: row["progress"] for row in (await surfer.get("/groups")).rows()}
+
+    with outage(HEALTHY) as cluster:
+        assert cluster.universe.run(browse())["idle"] == "caught up"
 
 
 @pytest.mark.parametrize("is_old", [False, True])

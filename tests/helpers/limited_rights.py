@@ -14,8 +14,9 @@ The ACLs select a user by host, so that no connection has to authenticate. All r
 from __future__ import annotations
 
 import asyncio
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -23,6 +24,7 @@ from blumfeld.client.admin.acls import AclBinding, Operation, PatternType, Permi
 from blumfeld.client.admin.group_offsets import GroupOffsets, OffsetReset
 from blumfeld.client.admin.transactions import Transactions
 from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.consumer.classic_membership import ClassicMembership
 from blumfeld.client.producer.transactional import TransactionalProducer
 from blumfeld.client.producing import Message
 from blumfeld.testing.simulation.cluster import SimulatedCluster
@@ -84,6 +86,16 @@ class LimitedRights(Outage):
         self.hidden_producer = str((await Transactions(self.client).find("hr-tx")).producer_id)
         await create_acls(self.client, self._rules())
         await asyncio.sleep(1)
+
+    def join(self, group, *topics):
+        """Add a member to a classic group. It stays until its session expires."""
+
+        async def join():
+            with suppress(TimeoutError):
+                member = ClassicMembership(self.client, group, topics)
+                await asyncio.wait_for(member.run(AsyncMock(owned=frozenset())), 5)
+
+        self.universe.run(join())
 
     def deny(self, user, kind, prefix, operation=Operation.ALL):
         self.universe.run(create_acls(self.client, [self._denial(user, kind, prefix, operation)]))

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from blumfeld.cli.admin.group_details import record_summary
+from blumfeld.cli.admin.hidden_topics import warn_of_hidden_topics
 from blumfeld.cli.common.advice import advice
 from blumfeld.cli.common.output import EMPTY_CELL, show
 from blumfeld.client.admin.group_members import group as found_group
@@ -228,6 +229,8 @@ async def change_group(
         elif result:
             click.echo(result)
         return
+    if topics is None and not changes["from_file"]:
+        await warn_of_hidden_topics(cluster)
     if _only_exports(changes):  # not a reset to the current offsets, which would move those outside the log
         await _export(cluster, offsets, group, topics)
         return

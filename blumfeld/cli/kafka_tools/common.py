@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import sys
 from argparse import SUPPRESS, Action, ArgumentParser, ArgumentTypeError, Namespace
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, NoReturn, TextIO
@@ -213,7 +214,10 @@ def run_with_client(
     try:
         return asyncio.run(session())
     except (ClientError, NodeConnectionError, ProtocolError, ValueError) as error:
-        print(f"Error while executing the command: {error}", file=errors)
+        cause, already, changes = str(error).partition("\nAlready ")  # from `naming_changes`
+        print(f"Error while executing the command: {cause}", file=errors)
+        if already:
+            print(f"Already {changes}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
         if not expects_signal:

@@ -212,12 +212,7 @@ async def _describe_resources(cluster: ClusterClient, kind: str, wanted: str | N
     for name in existing if wanted is None else [wanted]:
         if name in existing:
             describe = partial(Configs(gaps.cluster).describe, _RESOURCES[kind], name)
-            subject = f"the configs of {kind[:-1]} {name}"
-            if wanted is None:
-                found = await gaps.attempt_part(subject, "DescribeConfigs", describe)
-            else:
-                found = await gaps.attempt(subject, describe)
-            if found is None:
+            if (found := await gaps.attempt(f"the configs of {kind[:-1]} {name}", describe)) is None:
                 continue
         elif show_all or kind == "groups":  # a group can have configs before it exists
             found = await Configs(cluster).describe(_RESOURCES[kind], name)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeVar
 from blumfeld.client.admin.gap_list import first_names
 from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.admin.partition_offsets import end_offsets
-from blumfeld.client.admin.rights import is_cluster_denied, may_have_authorizer
+from blumfeld.client.admin.rights import denied_topics, is_cluster_denied, may_have_authorizer
 from blumfeld.client.admin.share_groups import Position, positions_of
 from blumfeld.client.admin.topology import TopicPartition
 from blumfeld.client.errors import RequestFailed, check, is_denied
@@ -144,6 +144,8 @@ class GroupReport:
                     has_members=not (group.is_denied or reads_hidden_topic),
                 )
             )
+        if not topics:
+            await self.hidden_topics({group.group_id: group.topics.difference(group.lags) for group in reported})
         return reported
 
     async def unknown_shares(self, positions: Iterable[Position]) -> list[TopicPartition]:
@@ -162,6 +164,16 @@ class GroupReport:
         if group_ids and await may_have_authorizer(self._gaps.cluster):
             cause = "there are none, or the user is not authorized to describe their topics"
             self._gaps.note(f"any offsets of the group(s) {printable(first_names(group_ids))}", cause)
+
+    async def hidden_topics(self, assigned: Mapping[str, Collection[str]]) -> set[str]:
+        """Return the forbidden ones among the topics that are assigned to each group, and add their gaps."""
+        names = sorted({topic for topics in assigned.values() for topic in topics})
+        denied = set(await self._gaps.retry(partial(denied_topics, self._gaps.cluster, names)))
+        for group_id, topics in assigned.items():
+            if hidden := sorted(denied.intersection(topics)):
+                cause = "the user is not authorized to describe the topic(s), so the lag omits them"
+                self._gaps.note(printable(f"the offsets of group {group_id} in {first_names(hidden)}"), cause)
+        return denied
 
     def note_deleted(self, group_id: str, partitions: Collection[tuple[str, int]]) -> None:
         """Add a gap for the partitions that no longer exist, but in which a group has a committed offset."""

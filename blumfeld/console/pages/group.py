@@ -74,10 +74,11 @@ async def load_group(visit: Visit, name: str) -> GroupDetails:
         found = await gaps.retry(lambda: group(gaps.cluster, name))
         assignees = {row: member for member in found.members for row in member.assignment}
         lags, unknown = await reported_lags(gaps, name, found.kind)
-        if not lags and not gaps.has_failed:
+        if not lags and not assignees and not gaps.has_failed:
             await GroupReport(gaps).note_without_offsets([name])
         offsets = {(at.topic, at.partition): at for at in lags}
         backlogs = {} if found.kind == SHARE else await Backlogs(gaps.cluster).of(assignees, offsets)
+        await GroupReport(gaps).hidden_topics({name: {topic for topic, _ in backlogs}})
         for key, backlog in backlogs.items():
             offsets[key] = PartitionLag(*key, None, backlog.end, None, None, None, None)
         rows = [
