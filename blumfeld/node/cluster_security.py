@@ -65,8 +65,8 @@ class ClusterSecurity:
     python_code: str = ""
     unconfirmed_users: dict[str, str] = field(default_factory=dict)
     """The given SCRAM users and passwords, if one differs from the saved password and no broker has accepted it yet."""
-    overridden_seed_users: set[str] = field(default_factory=set)
-    """The unconfirmed users whose saved password is the seed's. For them, a wrong password causes only a warning."""
+    password_warnings: dict[str, str] = field(default_factory=dict)
+    """The warning for each unconfirmed user of a seed whose refused password does not stop the start."""
 
     def __post_init__(self) -> None:
         self.files[NODES_SECRET] = (self.read_saved(NODES_SECRET) or token_urlsafe(24)).strip()

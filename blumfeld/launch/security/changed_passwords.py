@@ -11,8 +11,8 @@ from typing import Final
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError, LoginFailed, NodeConnectionError
 from blumfeld.env.environment import Env
-from blumfeld.env.printable import quote
-from blumfeld.launch.security.users import accept_passwords, jaas_config, saved_passwords, warn_of_seed_password
+from blumfeld.env.printable import quote, warn
+from blumfeld.launch.security.users import accept_passwords, jaas_config, saved_passwords
 from blumfeld.launch.seed.seed_file import superuser_properties
 from blumfeld.node.cluster_security import NODES, ClusterSecurity
 from blumfeld.node.errors import StartError
@@ -28,9 +28,9 @@ async def confirm(security: ClusterSecurity, bootstrap_servers: str) -> None:
     for name, password in security.unconfirmed_users.items():
         if password == saved[name] or await _is_accepted(security, bootstrap_servers, name, password):
             continue
-        if name in security.overridden_seed_users:
+        if name in security.password_warnings:
             security.unconfirmed_users[name] = saved[name]
-            warn_of_seed_password(name)
+            warn(security.password_warnings[name])
         else:
             raise StartError(
                 f"The cluster refuses the given password of {name}, so the saved one is kept. --user creates SCRAM "

@@ -9,9 +9,9 @@ from click.testing import CliRunner
 
 from blumfeld.cli.commands import users
 from blumfeld.launch.security import changed_passwords
-from blumfeld.launch.security.users import enable_users
+from blumfeld.launch.security.users import enable_users, saved_passwords, with_seed_users
 from blumfeld.launch.seed.seed_file import superuser_properties
-from blumfeld.node.cluster_security import ClusterSecurity
+from blumfeld.node.cluster_security import NODES, ClusterSecurity
 from blumfeld.node.errors import StartError
 from tests.launch.brokers import contents, failed_start_output, running
 
@@ -26,8 +26,9 @@ def restart(tmp_path, monkeypatch):
     async def is_accepted(security, servers, name, password):
         return CURRENT[name] == password
 
-    def prepare(given, is_new=False):
+    def prepare(given, is_new=False, seeded=None):
         security = ClusterSecurity(str(tmp_path))
+        given = with_seed_users(security, given, seeded or {}, is_new=is_new, confirms_passwords=True)
         enable_users(security, given, is_new=is_new, confirms_passwords=True)
         security.save()
         return security
@@ -54,6 +55,18 @@ async def test_a_wrong_password_changes_no_file(restart, tmp_path, given):
     with pytest.raises(StartError, match="refuses the given password"):
         await changed_passwords.confirm(restart(given), SERVERS)
     assert contents(tmp_path, exclude=salted) == before
+
+
+async def test_a_restart_can_repeat_a_seed_whose_password_is_out_of_date(restart, capsys):
+    seeded = {"ann": "ann-initial"}
+    restart({NODES: "secret"}, is_new=True, seeded=seeded)
+    await changed_passwords.confirm(restart({"ann": "ann-rotated"}, seeded=seeded), SERVERS)
+
+    security = restart({}, seeded=seeded)
+    await changed_passwords.confirm(security, SERVERS)
+    assert saved_passwords(security)["ann"] == "ann-rotated"
+    assert "ann-rotated" in security.read_saved("java.properties")
+    assert "The seed has a password for ann that the cluster refuses" in capsys.readouterr().err
 
 
 def test_a_new_user_is_refused_beside_a_changed_password(restart):
