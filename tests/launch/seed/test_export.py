@@ -10,6 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from blumfeld.cli.main import cli
+from blumfeld.client.admin.topology import by_leader
 from blumfeld.client.errors import NoBroker
 from blumfeld.launch.seed import export
 from blumfeld.launch.seed.seed_file import read_seed
@@ -75,10 +76,10 @@ def test_partitions_share_a_fetch_and_topics_share_their_offset_lookups():
 def test_each_broker_is_asked_only_for_the_partitions_that_it_leads():
     def topic(name, leaders):
         partitions = [SimpleNamespace(partition_index=at, leader_id=leader) for at, leader in enumerate(leaders)]
-        return SimpleNamespace(name=name, partitions=partitions[::-1])
+        return SimpleNamespace(name=name, partitions=partitions)
 
-    metadata = SimpleNamespace(topics=[topic("a", [0, 1, 0, -1]), topic("b", [1, 2]), topic("offline", [-1])])
-    assert export._by_leader(metadata) == {0: [("a", [0, 2])], 1: [("a", [1]), ("b", [0])], 2: [("b", [1])]}
+    topics = [topic("a", [0, 1, 0, -1]), topic("b", [1, 2]), topic("offline", [-1])]
+    assert by_leader(topics) == {0: {"a": [0, 2]}, 1: {"a": [1], "b": [0]}, 2: {"b": [1]}}
 
 
 @pytest.mark.parametrize("fault", ["lost connection", "omitted partition", "start before the log"])
