@@ -122,7 +122,7 @@ IN_PROCESS = {
         recover rejoin --data $data --node 1
         recover strays --data $data
         recover upgrade --data $data
-        completion bash
+        completion zsh
     """,
     Ending(130, -SIGTERM, WARNING): """
         kafka-topics --bootstrap-server $silent --delete --topic t
