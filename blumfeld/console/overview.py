@@ -393,6 +393,7 @@ class Overview:
 
         report = GroupReport(gaps)
         found = await report.summaries(known_ends=known_ends)
+        await report.note_if_unlisted()
         self.has_all_groups = report.is_complete and not report.denied
         self.group_gaps = gaps.lines()
         self.silent_brokers = sorted(gaps.silent_brokers)

@@ -90,12 +90,11 @@ UNCHANGING = {
         "kafka-console-producer --topic hr": TOPIC,
     },
     DEVELOPER: {
-        "groups": succeeds("classic\t0\t7", "without Describe on the cluster", "offsets of the group(s) pay-blind"),
+        "groups": succeeds("classic\t0\t7"),
         "groups hr-app": GROUP,
         "topics create hr-new": TOPIC,
         "groups hr-app --delete": GROUP,
         "groups pay-gone": fails("does not exist"),
-        "brokers list": succeeds("omits any topics"),
         "features": succeeds("metadata.version"),
         f"{GROUPS} --list": succeeds("pay-app"),
         "kafka-broker-api-versions": succeeds("Produce"),
@@ -210,6 +209,32 @@ def test_a_user_with_all_rights_gets_no_warning(shared, line):
     result = shared.run_as(ADMIN, line)
     assert result.code == 0
     assert "Warning" not in result.err
+
+
+@pytest.mark.parametrize("may_describe_cluster", [True, False])
+def test_a_user_from_whom_nothing_is_hidden_reads_nothing_about_rights(cluster, may_describe_cluster):
+    cluster.universe.run(create_streams_group(cluster.client, "idle", []))
+    check(cluster.run_as(ADMIN, "groups hr-share --delete --topic hr"), succeeds())
+    check(cluster.run_as(ADMIN, "groups pay-blind --delete --topic hr"), succeeds())
+    if may_describe_cluster:
+        check(cluster.run_as(ADMIN, "decommission 1"), succeeds("Broker 1 holds no replicas."))
+    else:
+        cluster.deny(ADMIN, ResourceType.CLUSTER, "kafka-cluster")
+    assert not cluster.run_as(ADMIN, "groups --json").err
+    for line in (
+        "groups idle",
+        "groups hr-share",
+        "groups pay-blind --export",
+        "groups pay-blind --reset --to-latest",
+        "groups pay-app --export --topic pay --topic hr",
+        f"{GROUPS} --describe --group pay-blind",
+        f"{GROUPS} --reset-offsets --group pay-blind --all-topics --to-latest",
+        "transactions pay-tx",
+        "brokers list",
+    ):
+        result = cluster.run_as(ADMIN, line)
+        for text in ("authorized", "visible", "could be read", "does not exist"):
+            assert text not in result.out + result.err, line
 
 
 @pytest.mark.quick_sample(one_in=4)

@@ -33,7 +33,7 @@ from blumfeld.client.admin.group_offsets import (
     parse_topic_partitions,
 )
 from blumfeld.client.admin.offset_files import format_offsets, read_offsets
-from blumfeld.client.admin.rights import denied_topics, may_have_authorizer
+from blumfeld.client.admin.rights import denied_topics, known_hidden_topics
 from blumfeld.client.admin.skipped_records import LATER_RECORD, describe_skip, preview_skips
 from blumfeld.client.admin.streams_groups import topics_of
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
@@ -306,7 +306,7 @@ async def _delete(cluster: ClusterClient, offsets: GroupOffsets, group: str, top
 
 async def _if_visible(cluster: ClusterClient) -> str:
     """Return the qualifier for a statement that a group has no offsets."""
-    return " that the user is authorized to see" if await may_have_authorizer(cluster) else ""
+    return " that the user is authorized to see" if await known_hidden_topics(cluster) else ""
 
 
 async def _export(cluster: ClusterClient, offsets: GroupOffsets, group: str, topics: PartitionSelection | None) -> None:

@@ -26,7 +26,7 @@ from blumfeld.client.admin.nodes import quorum
 from blumfeld.client.admin.placement import Assignment, NotEnoughBrokers, drain
 from blumfeld.client.admin.reassignments import alter_reassignments
 from blumfeld.client.admin.rebalancing import Layout, read_layout
-from blumfeld.client.admin.rights import hidden_topics_of, may_have_authorizer
+from blumfeld.client.admin.rights import hidden_topics_of, known_hidden_topics, may_have_authorizer
 from blumfeld.client.admin.topology import describe_brokers, unregister_broker
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError, NodeConnectionError, RequestFailed, naming_changes
@@ -108,7 +108,8 @@ async def command(
     offline = [key for key in plan.moves if layout.partitions[key].is_offline]
     has_authorizer = await may_have_authorizer(cluster)
     if not as_json:
-        plan.show(f"Broker {broker} holds no replicas{' of visible topics' if has_authorizer else ''}.")
+        visible = " of visible topics" if not plan.moves and await known_hidden_topics(cluster) else ""
+        plan.show(f"Broker {broker} holds no replicas{visible}.")
     if offline and not unclean:
         text = (
             f"{len(offline)} partition(s) of broker {broker}, such as {offline[0]}, have no leader to copy from. "

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeVar
 from blumfeld.client.admin.gap_list import first_names
 from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.admin.partition_offsets import end_offsets
-from blumfeld.client.admin.rights import denied_topics, is_cluster_denied, may_have_authorizer
+from blumfeld.client.admin.rights import denied_topics, is_cluster_denied, known_hidden_topics, may_have_authorizer
 from blumfeld.client.admin.share_groups import Position, positions_of
 from blumfeld.client.admin.topology import TopicPartition
 from blumfeld.client.errors import RequestFailed, check, is_denied
@@ -97,9 +97,6 @@ class GroupReport:
         self.denied = sorted(group.listed.group_id for groups in found.values() for group in groups if group.is_denied)
         if self.denied:
             self._gaps.note_denied(f"the group(s) {printable(first_names(self.denied))}", "Describe on the group")
-        elif await is_cluster_denied(self._gaps.cluster):
-            cause = "without Describe on the cluster, the user is not authorized to list them"
-            self._gaps.note("any groups that the user may not describe", cause)
         return found
 
     async def summaries(
@@ -159,9 +156,16 @@ class GroupReport:
             return [*lacking]
         return unknown
 
-    async def note_without_offsets(self, group_ids: Sequence[str]) -> None:
-        """Add a gap for groups without a visible offset, if ACLs may be the reason."""
-        if group_ids and await may_have_authorizer(self._gaps.cluster):
+    async def note_if_unlisted(self) -> None:
+        """Add a gap if brokers may omit groups from their lists. Commands do not, because none may be hidden."""
+        if await is_cluster_denied(self._gaps.cluster):
+            cause = "without Describe on the cluster, the user is not authorized to list them"
+            self._gaps.note("any groups that the user may not describe", cause)
+
+    async def note_without_offsets(self, group_ids: Sequence[str], *, needs_proof: bool = True) -> None:
+        """Add a gap for groups without a visible offset if a topic is hidden or, without `needs_proof`, may be."""
+        hides_topics = known_hidden_topics if needs_proof else may_have_authorizer
+        if group_ids and await hides_topics(self._gaps.cluster):
             cause = "there are none, or the user is not authorized to describe their topics"
             self._gaps.note(f"any offsets of the group(s) {printable(first_names(group_ids))}", cause)
 

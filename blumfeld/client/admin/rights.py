@@ -5,11 +5,14 @@ A broker omits what the user may not describe from its lists, without an error. 
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Collection
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from blumfeld.client.admin.gaps import LAST_REQUEST_TIMEOUT_MS
 from blumfeld.client.errors import ClientError, NodeConnectionError, RequestFailed, check
-from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.errors import ErrorCode, ProtocolError
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -47,6 +50,25 @@ async def check_may_describe(cluster: ClusterClient, topic: str) -> None:
     """Raise RequestFailed if the user may not describe a topic, which need not exist."""
     if await denied_topics(cluster, [topic]):
         raise RequestFailed(ErrorCode.TOPIC_AUTHORIZATION_FAILED, f"topic {topic}")
+
+
+async def known_hidden_topics(cluster: ClusterClient) -> list[str]:
+    """Return the existing topics that the user may not describe, as far as the brokers reveal them.
+
+    An empty list proves nothing: the search needs Describe on the cluster, and skips a broker that does not respond.
+    """
+    if await is_cluster_denied(cluster) or not await may_have_authorizer(cluster):
+        return []
+    hidden: set[str] = set()
+    once = cluster.with_timeouts(0, LAST_REQUEST_TIMEOUT_MS)
+
+    async def ask(broker: int) -> None:
+        with suppress(ClientError, NodeConnectionError, ProtocolError):
+            hidden.update(await hidden_topics_of(once, broker))
+
+    with suppress(ClientError, NodeConnectionError):  # an outage must not stop the command that repairs it
+        await asyncio.gather(*(ask(broker.node_id) for broker in (await once.metadata([])).brokers))
+    return sorted(hidden)
 
 
 async def hidden_topics_of(cluster: ClusterClient, broker: int) -> list[str]:

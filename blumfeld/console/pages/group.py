@@ -75,7 +75,7 @@ async def load_group(visit: Visit, name: str) -> GroupDetails:
         assignees = {row: member for member in found.members for row in member.assignment}
         lags, unknown = await reported_lags(gaps, name, found.kind)
         if not lags and not assignees and not gaps.has_failed:
-            await GroupReport(gaps).note_without_offsets([name])
+            await GroupReport(gaps).note_without_offsets([name], needs_proof=False)
         offsets = {(at.topic, at.partition): at for at in lags}
         backlogs = {} if found.kind == SHARE else await Backlogs(gaps.cluster).of(assignees, offsets)
         await GroupReport(gaps).hidden_topics({name: {topic for topic, _ in backlogs}})

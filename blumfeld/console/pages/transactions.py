@@ -5,6 +5,7 @@ from __future__ import annotations
 from starlette.responses import Response
 
 from blumfeld.client.admin.gaps import Gaps
+from blumfeld.client.admin.group_report import GroupReport
 from blumfeld.client.admin.transaction_report import TransactionReport
 from blumfeld.client.admin.transactions import (
     MAY_BE_LIVE,
@@ -87,6 +88,8 @@ async def _requested_transaction(visit: Visit) -> tuple[Transaction, list[Blocke
             found = await gaps.retry(lambda: admin.find(name, include_hanging=False))
         if found is None:
             raise ValueError(f"transaction {name or '(unnamed)'} does not exist")
+        if found.is_open:
+            await GroupReport(gaps).note_if_unlisted()
         return found, await TransactionReport(gaps).blocked_partitions(found) if found.is_open else []
 
     return await visit.report(("transaction", name, topic, partition), load)
