@@ -89,21 +89,26 @@ def with_seed_users(
     """Return `users` followed by a seed's users. A password in `users` takes precedence.
 
     An existing SCRAM user who was created with the seed's password keeps it, with a warning. With `confirms_passwords`,
-    a login decides that later, and a password in the seed that is out of date also causes only a warning.
+    a login decides that later. A password in the seed that is out of date also causes only a warning.
     """
     saved = {} if is_new else json.loads(security.read_saved(FILE) or "{}")
     existing = saved["users"] if saved.get("mechanism") in SCRAM_MECHANISMS else {}
     can_confirm = confirms_passwords and NODES in existing  # otherwise the registry would use a wrong password
     merged = dict(users)
     for name, password in seeded.items():
-        if name not in users:
-            merged[name] = password
+        if merged.setdefault(name, password) == password:
             if can_confirm:
                 security.password_warnings[name] = (
                     f"The seed has a password for {name} that the cluster refuses, so the saved one is kept. "
                     f"Correct the seed, or change the password with `blumfeld users set {name}`."
                 )
-        elif users[name] != password and existing.get(name) == password:
+            elif NODES in existing and existing.get(name, password) != password:
+                merged[name] = existing[name]
+                warn(
+                    f"The seed has a password for {name} that differs from the saved one, which is kept. Correct the "
+                    f"seed, or save a changed password with `blumfeld up --data DIR --user {name}:PASSWORD`."
+                )
+        elif existing.get(name) == password:
             warning = (
                 f"--user {name} has no effect, because this user was created with the seed's password. "
                 f"Change the password with `blumfeld users set {name}`."

@@ -13,6 +13,7 @@ from blumfeld.launch.security.users import enable_users, saved_passwords, with_s
 from blumfeld.launch.seed.seed_file import superuser_properties
 from blumfeld.node.cluster_security import NODES, ClusterSecurity
 from blumfeld.node.errors import StartError
+from blumfeld.testing import Cluster
 from tests.launch.brokers import contents, failed_start_output, running
 
 SERVERS = "broker.invalid:1"
@@ -26,10 +27,10 @@ def restart(tmp_path, monkeypatch):
     async def is_accepted(security, servers, name, password):
         return CURRENT[name] == password
 
-    def prepare(given, is_new=False, seeded=None):
+    def prepare(given, is_new=False, seeded=None, confirms_passwords=True):
         security = ClusterSecurity(str(tmp_path))
-        given = with_seed_users(security, given, seeded or {}, is_new=is_new, confirms_passwords=True)
-        enable_users(security, given, is_new=is_new, confirms_passwords=True)
+        given = with_seed_users(security, given, seeded or {}, is_new=is_new, confirms_passwords=confirms_passwords)
+        enable_users(security, given, is_new=is_new, confirms_passwords=confirms_passwords)
         security.save()
         return security
 
@@ -69,6 +70,18 @@ async def test_a_restart_can_repeat_a_seed_whose_password_is_out_of_date(restart
     assert "The seed has a password for ann that the cluster refuses" in capsys.readouterr().err
 
 
+async def test_the_test_kit_can_repeat_a_seed_whose_password_is_out_of_date(restart, capsys):
+    seeded = {"ann": "ann-initial"}
+    restart({NODES: "secret"}, is_new=True, seeded=seeded)
+    restart(seeded, seeded=seeded, confirms_passwords=False)
+    await changed_passwords.confirm(restart({"ann": "ann-rotated"}, seeded=seeded), SERVERS)
+    assert not capsys.readouterr().err
+
+    security = restart(seeded, seeded=seeded, confirms_passwords=False)
+    assert security.librdkafka["sasl.password"] == "ann-rotated"
+    assert "differs from the saved one" in capsys.readouterr().err
+
+
 def test_a_new_user_is_refused_beside_a_changed_password(restart):
     with pytest.raises(StartError, match="only in a new cluster"):
         restart({"ann": "ann-rotated", "cyd": "new"})
@@ -104,4 +117,18 @@ def test_a_user_option_gives_the_new_password_of_a_user_in_the_seed(tmp_path):
         assert "--user ann has no effect" in broker.output
         assert '"initial"' in file.read_text()
     with running(tmp_path, *options, "--user", "ann:rotated"):
+        assert '"rotated"' in file.read_text()
+
+
+@pytest.mark.slow
+def test_a_cluster_starts_with_a_seed_whose_password_is_out_of_date(tmp_path):
+    (seed := tmp_path / "seed.yaml").write_text("users: {ann: initial}")
+    data, file = tmp_path / "data", tmp_path / "data/guard/java.properties"
+    with Cluster(brokers=2, data=data, seed=seed) as cluster:
+        access = ("--bootstrap", cluster.bootstrap_servers, "--command-config", str(file))
+        result = CliRunner().invoke(users.command, ["set", "ann", "--password", "rotated", *access])
+        assert result.exit_code == 0, result.output
+    with running(tmp_path, "--data", str(data), "--user", "ann:rotated"):
+        pass
+    with Cluster(brokers=2, data=data, seed=seed):
         assert '"rotated"' in file.read_text()
