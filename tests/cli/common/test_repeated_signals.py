@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from signal import SIG_DFL, SIG_IGN, SIGINT
+import asyncio
+from signal import SIG_DFL, SIG_IGN, SIGINT, default_int_handler, getsignal, signal
 from types import SimpleNamespace
 from unittest.mock import Mock
 
+import click
 import pytest
 
-from blumfeld.cli.common import repeated_signals
+from blumfeld.cli.common import repeated_signals, session
 from blumfeld.cli.common.repeated_signals import REPEAT_WITHIN_S, ignoring_repeats
 
 
@@ -43,3 +45,27 @@ def test_only_a_function_is_replaced_and_only_in_the_main_thread(handlers, monke
     with ignoring_repeats(SIGINT):
         assert (handlers[SIGINT] is not handler) == (handler is print and is_main_thread)
     assert handlers[SIGINT] is handler
+
+
+def test_a_follower_ignores_a_repeat_that_arrives_after_its_cleanup(monkeypatch):
+    waits = []
+
+    def sleep(seconds):
+        getsignal(SIGINT)(SIGINT, None)  # raises KeyboardInterrupt unless it is ignored
+        waits.append(seconds)
+
+    async def follow():
+        session.expect_signal()
+        getsignal(SIGINT)(SIGINT, None)
+        await asyncio.sleep(0)
+
+    monkeypatch.setattr(repeated_signals, "time", SimpleNamespace(monotonic=lambda: 0))
+    monkeypatch.setattr(session, "time", SimpleNamespace(sleep=sleep))
+    previous = signal(SIGINT, default_int_handler)
+    try:
+        with click.Context(click.Command("consume")), pytest.raises(SystemExit) as end:
+            session._run_session(follow())
+    finally:
+        signal(SIGINT, previous)
+    assert end.value.code == 0
+    assert waits == [REPEAT_WITHIN_S]

@@ -114,6 +114,7 @@ def test_a_waiting_command_ends_as_its_row_says(row, number, data, tmp_path, cap
         for variable in ("SCHEMA_REGISTRY_URL", "BLUMFELD_SCHEMA_REGISTRY", "BLUMFELD_COMMAND_CONFIG"):
             patch.delenv(variable, raising=False)
         patch.setattr("blumfeld.cli.commands.logs.REPEAT_WITHIN_S", 0)
+        patch.setattr("blumfeld.cli.common.session.REPEAT_WITHIN_S", 0)
         patch.setattr(sys, "argv", words)
         patch.setattr(sys, "stdin", open_input(input_kind, stack))
         pending = signal_at_first_wait(patch, number, words[0])
