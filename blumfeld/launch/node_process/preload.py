@@ -18,10 +18,10 @@ PACKAGES: Final = (
 _UNUSED: Final = ("blumfeld.env.platform.windows", "blumfeld.protocol.native_")
 """The prefixes of the modules for Windows and for the build."""
 LIBRARIES: Final = (
-    *("concurrent.futures.thread", "ctypes", "decimal", "difflib", "ipaddress", "json", "mmap"),
+    *("concurrent.futures.thread", "ctypes", "decimal", "difflib", "fractions", "ipaddress", "json", "mmap"),
     *("random", "resource", "selectors", "tempfile", "termios", "unicodedata", "urllib.parse", "zlib"),
     *("encodings.ascii", "encodings.idna", "encodings.latin_1"),
-    *("cramjam", "jwt", "re2", "uvloop", "xxhash"),
+    *("click", "cramjam", "jwt", "re2", "uvloop", "xxhash"),
     "cryptography.hazmat.backends.openssl",
     "cryptography.hazmat.decrepit.ciphers.algorithms",
     "cryptography.hazmat.primitives.ciphers.algorithms",
