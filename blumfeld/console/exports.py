@@ -4,7 +4,7 @@ CSV is for spreadsheets. JSON lines are valid input for `blumfeld produce --json
 cluster. This module does no I/O.
 
 Invariants:
-- A line holds the complete record: byte for byte in JSON, and as text in CSV.
+- A line holds the complete record: byte for byte in JSON, and as text in CSV, decoded if possible.
 - A large value is written in chunks, so it is never copied as a whole.
 - In CSV, text that a spreadsheet would evaluate as a formula gets a leading `'`. Text is always quoted, so that an
   empty string differs from null.
@@ -16,13 +16,15 @@ import codecs
 import json
 import re
 from base64 import b64encode
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Final, NamedTuple
 
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.record_json import to_fields
 from blumfeld.console import texts
+from blumfeld.console.contents import DecodeResult, render_content, to_json_text
+from blumfeld.schemas.wire_format import read_frame
 
 LARGE_VALUE_BYTES: Final = 256 << 10
 """The size in bytes from which a value is written in chunks."""
@@ -50,6 +52,28 @@ def json_line(record: Consumed) -> Iterator[bytes]:
         yield b', "value_base64": "'
         yield from (b64encode(value[start : start + _CHUNK_BYTES]) for start in range(0, len(value), _CHUNK_BYTES))
     yield b'"}\n'
+
+
+def as_shown(record: Consumed, decoded: Mapping[str, DecodeResult | None], view: str) -> Consumed:
+    """Replace a binary key and value with the text that a page decodes them to in this view, without truncating it."""
+    key, value = _as_shown(record.key, decoded["key"], view), _as_shown(record.value, decoded["value"], view)
+    return record if key is record.key and value is record.value else replace(record, key=key, value=value)
+
+
+def _as_shown(data: bytes | None, decoded: DecodeResult | None, view: str) -> bytes | None:
+    if data is None or view in ("text", "hex"):
+        return data
+    if decoded is not None and not decoded.problem:
+        text = decoded.value if isinstance(decoded.value, str) else to_json_text(decoded.value)
+        return text.encode(errors="backslashreplace")
+    # Without a schema, a page still decodes integers and JSON after a schema ID. No text starts as they do.
+    if not data.startswith((b"\0", b"\xff")):
+        return data
+    shown = render_content(data, view, limit=0)
+    if shown.kind in ("int32", "int64"):
+        return shown.line.encode()
+    is_json, frame = bool(shown.folds), read_frame(data)
+    return frame.body if frame and is_json else data
 
 
 def csv_line(record: Consumed) -> Iterator[bytes]:
@@ -106,6 +130,8 @@ class Format(NamedTuple):
     media_type: str
     head: bytes
     line: Callable[[Consumed], Iterator[bytes]]
+    is_decoded: bool = False
+    """Whether `line` expects the result of `as_shown`."""
 
 
 FORMATS: Final = {
@@ -115,6 +141,7 @@ FORMATS: Final = {
         "text/csv; charset=utf-8",
         codecs.BOM_UTF8 + b'"time","partition","offset","key","value","headers"\r\n',  # the BOM makes Excel read UTF-8
         csv_line,
+        is_decoded=True,
     ),
 }
 """The export formats by file extension."""

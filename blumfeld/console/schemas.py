@@ -40,9 +40,10 @@ FORMATS: Final = {"avsc": "Avro", "proto": "Protobuf"}
 MAX_SCHEMAS: Final = 1000
 """The maximum number of schemas that are kept in memory, and also the maximum number of cached decoding functions."""
 MAX_UNKNOWN_IDS: Final = 20
-"""The maximum number of unknown schema IDs that one page looks up in the registry.
+"""The maximum number of unknown schema IDs that one page looks up in the registry for keys, and also for values.
 
-The limit is needed because any binary data can look like a schema ID.
+The limit is needed because any binary data can look like a schema ID. Keys such as large integers must not use up the
+lookups of the values.
 """
 SUBJECT_TIMEOUT_S: Final = 1.0
 """How long a page of plain records waits for the registry, which it needs only to mark them."""
@@ -91,8 +92,9 @@ class Decoder:
 
         A failed lookup is stored as its error message, and an unknown ID as an empty string.
         """
-        self._missing: dict[int | str, None] = {}
-        self._unknown_ids = 0
+        self._missing: dict[str, dict[int | str, None]] = {}
+        """The IDs to fetch, for "key" and for "value"."""
+        self._unknown_ids = dict.fromkeys(PARTS, 0)
         self.failure = ""
         """The error of the registry, once a request to it has failed."""
 
@@ -121,13 +123,16 @@ class Decoder:
 
         Return whether the caller must repeat those `decode` calls.
         """
-        missing, self._missing = list(self._missing), {}
-        return bool(missing) and await run_in_daemon_thread(partial(self._fetch, missing), "registry")
+        missing, self._missing = self._missing, {}
+        must_repeat = False
+        for part, schema_ids in missing.items():
+            must_repeat |= await run_in_daemon_thread(partial(self._fetch, part, list(schema_ids)), "registry")
+        return must_repeat
 
-    def _fetch(self, schema_ids: Sequence[int | str]) -> bool:
+    def _fetch(self, part: str, schema_ids: Sequence[int | str]) -> bool:
         assert self._serde is not None
         for schema_id in schema_ids:
-            if not self._can_fetch():
+            if not self._can_fetch(part):
                 break
             try:
                 self._fetched[schema_id] = self._serde.load(schema_id) or ""
@@ -135,16 +140,18 @@ class Decoder:
                 self.failure = str(error)
             except ValueError as error:
                 self._fetched[schema_id] = str(error)
-            self._unknown_ids += self._fetched.get(schema_id) == ""
+            self._unknown_ids[part] += self._fetched.get(schema_id) == ""
         return bool(self.failure) or any(map(self._fetched.get, schema_ids))
 
-    def _can_fetch(self) -> bool:
-        return not self.failure and self._unknown_ids < MAX_UNKNOWN_IDS and len(self._fetched) < MAX_CACHED_SCHEMAS
+    def _can_fetch(self, part: str) -> bool:
+        return (
+            not self.failure and self._unknown_ids[part] < MAX_UNKNOWN_IDS and len(self._fetched) < MAX_CACHED_SCHEMAS
+        )
 
     def _attempts(self, part: str, data: bytes, frame: Frame | None) -> Iterator[DecodeResult]:
         if frame is not None:
             yield from self._local_attempts(part, frame.schema_id, data, frame)
-            if result := self._registry_attempt(frame):
+            if result := self._registry_attempt(part, frame):
                 yield result
         yield from self._local_attempts(part, None, data, frame)
 
@@ -165,7 +172,7 @@ class Decoder:
                 except ValueError as error:
                     yield DecodeResult("", problem=f"The data does not match the schema ({schema.kind}): {error}")
 
-    def _registry_attempt(self, frame: Frame) -> DecodeResult | None:
+    def _registry_attempt(self, part: str, frame: Frame) -> DecodeResult | None:
         if self._serde is None:
             return None
         loaded = self._fetched.get(frame.schema_id) or self._serde.cached(frame.schema_id)
@@ -176,8 +183,10 @@ class Decoder:
                 return DecodeResult("", problem="The value is nested too deeply to show.")
             except ValueError as error:
                 return DecodeResult("", problem=str(error))
-        if frame.schema_id not in self._fetched and self._can_fetch() and len(self._missing) < MAX_CACHED_SCHEMAS:
-            self._missing[frame.schema_id] = None
+        if frame.schema_id not in self._fetched and self._can_fetch(part):
+            missing = self._missing.setdefault(part, {})
+            if len(missing) < MAX_CACHED_SCHEMAS:
+                missing[frame.schema_id] = None
         return DecodeResult("", problem=loaded or self.failure) if loaded or self.failure else None
 
 

@@ -7,16 +7,19 @@ from http import HTTPStatus
 
 from starlette.responses import Response, StreamingResponse
 
+from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.consumer.scan import Scan, Scanned, Topic, describe_topic
 from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.console.commands import command
 from blumfeld.console.contents import VIEWS
-from blumfeld.console.exports import FORMATS, Format
+from blumfeld.console.exports import FORMATS, Format, as_shown
 from blumfeld.console.failures import describe_error
 from blumfeld.console.page import Page
+from blumfeld.console.schemas import Decoder
 from blumfeld.console.search import (
     OUTCOMES,
     START_MODES,
+    DecodedContent,
     Matcher,
     Result,
     Row,
@@ -155,6 +158,14 @@ def _as_file(name: str, media_type: str) -> dict[str, str]:
     return {"content-disposition": f'attachment; filename="{name}"', "content-type": media_type}
 
 
+async def _decode(record: Consumed, decoder: Decoder, view: str) -> Consumed:
+    """Return a record with the key and value that its page shows, and fetch their schemas if necessary."""
+    content = DecodedContent(record.topic, record, decoder)
+    if await decoder.load_missing():
+        content = DecodedContent(record.topic, record, decoder)
+    return as_shown(record, content.decoded, view)
+
+
 async def _lines(visit: Visit, search: Search, topic: Topic, low: dict[int, int], kind: Format) -> AsyncIterator[bytes]:
     """Yield the download file in chunks, and stop if the browser disconnects."""
     decoder = await visit.console.schemas.decoder(search.topic)
@@ -175,7 +186,8 @@ async def _lines(visit: Visit, search: Search, topic: Topic, low: dict[int, int]
                     raise ValueError(f"The download of {topic.name} is incomplete: {decoder.failure}")
                 offset = batch.positions[partition]
                 for record in batch.found:
-                    for part in kind.line(record):
+                    exported = await _decode(record, decoder, search.view) if kind.is_decoded else record
+                    for part in kind.line(exported):
                         buffered.append(part)
                         size += len(part)
                         if size > CHUNK_BYTES:
