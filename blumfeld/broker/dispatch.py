@@ -15,7 +15,6 @@ in Apache Kafka. However, an ApiVersions request with an unknown version gets a 
 
 from __future__ import annotations
 
-import asyncio
 import struct
 from collections.abc import Awaitable, Mapping
 from typing import TYPE_CHECKING, Final
@@ -32,6 +31,7 @@ from blumfeld.broker.request_types import (
     Start,
 )
 from blumfeld.concurrency.executor import ThreadPool
+from blumfeld.env.shielding import shield
 from blumfeld.env.threads import RealThreads, Threads
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.frame import EncodedResponse, decode_request_header, encode_response
@@ -149,7 +149,7 @@ class Dispatcher:
                 # The client may disconnect before the request is decoded.
                 pending.survives_half_close = key == PRODUCE_KEY and produce_acks(body, version) == 0
                 handling = self._decode_and_handle(request_type, handler, Context(header, peer), body)
-                pending.wait_for(handling if self.is_droppable(frame) else asyncio.shield(handling))
+                pending.wait_for(handling if self.is_droppable(frame) else shield(handling, expected=(ProtocolError,)))
                 return pending
             request = decode(body, version)
             response = handler(subject, Context(header, peer), request)

@@ -13,6 +13,9 @@ from collections.abc import Awaitable, Callable, Hashable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from blumfeld.console.failures import CLUSTER_ERRORS
+from blumfeld.env.shielding import shield
+
 if TYPE_CHECKING:
     from blumfeld.env.clock import Clock
 
@@ -51,7 +54,7 @@ class ResponseCache:
             entry = self._entries[key] = _Entry(asyncio.ensure_future(load()))
             self._in_flight.add(entry.task)
             entry.task.add_done_callback(partial(self._on_done, key, entry))
-        result: T = await asyncio.shield(entry.task)
+        result: T = await shield(entry.task, expected=(*CLUSTER_ERRORS, TimeoutError, ValueError))
         return result
 
     def _on_done(self, key: Hashable, entry: _Entry, _: asyncio.Future[Any]) -> None:

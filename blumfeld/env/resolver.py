@@ -15,6 +15,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, TypeAlias
 
+from blumfeld.env.shielding import shield
 from blumfeld.env.threads import run_in_daemon_thread
 
 DISCARD_PORT = 9
@@ -66,13 +67,11 @@ class Resolver:
         if future is None or future.get_loop() is not loop:
             future = self._in_flight[key] = run_in_daemon_thread(partial(_run, work, host), f"look up {host}")
             future.add_done_callback(lambda done: self._done(key, done))
-        return await asyncio.shield(future)
+        return await shield(future, expected=(OSError, UnicodeError))
 
     def _done(self, key: tuple[_Work, str], done: asyncio.Future[_Result]) -> None:
         if self._in_flight.get(key) is done:
             del self._in_flight[key]
-        if not done.cancelled():
-            done.exception()  # mark the exception as retrieved; the caller may have been cancelled
 
 
 def is_ip_address(host: str) -> bool:

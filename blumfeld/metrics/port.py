@@ -11,6 +11,7 @@ from contextlib import aclosing
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.env.shielding import shield
 from blumfeld.rpc.http_server import HttpConnection, HttpError, HttpRequest, HttpServer
 
 if TYPE_CHECKING:
@@ -50,7 +51,7 @@ class Port(HttpServer):
         async with asyncio.timeout(RESPONSE_TIMEOUT_S):
             if self._pages is None:
                 self._pages = asyncio.ensure_future(self._load())
-            pages = await asyncio.shield(self._pages)
+            pages = await shield(self._pages)
             async with aclosing(pages.metrics()) as chunks:
                 await connection.stream({"Content-Type": pages.content_type}, chunks)
 

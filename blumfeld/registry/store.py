@@ -29,11 +29,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.cluster import MAX_RETRY_S, RETRY_S
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
-from blumfeld.client.errors import NoBroker, NodeConnectionError, RequestFailed, check
+from blumfeld.client.errors import ClientError, NoBroker, NodeConnectionError, RequestFailed, check
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.config.replication_targets import TARGET_FACTOR, TARGET_MIN_ISR
+from blumfeld.env.shielding import shield
 from blumfeld.protocol import records as batches
-from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.offsets import list_offsets_request
 from blumfeld.protocol.primitives import uuid_to_text
@@ -147,9 +148,7 @@ class Store:
             if self._reader is None or self._reader.done():
                 self._reads_started += 1
                 self._reader = asyncio.create_task(self._read(self._reads_started))
-                # All callers may have timed out by the time the read fails.
-                self._reader.add_done_callback(lambda task: task.cancelled() or task.exception())
-            await asyncio.shield(self._reader)
+            await shield(self._reader, expected=(ClientError, NodeConnectionError, ProtocolError, RegistryError))
 
     async def usable_state(self) -> State:
         """Return the state in memory. If its log is known to be gone, first catch up, which can raise."""

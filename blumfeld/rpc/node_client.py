@@ -29,6 +29,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from blumfeld.concurrency.backoff import Backoff
+from blumfeld.env.shielding import shield
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.rpc.connection import ClientConnection
 from blumfeld.rpc.errors import (
@@ -189,7 +190,7 @@ class NodeClient:
             self._connecting = asyncio.get_running_loop().create_task(self._open())
             self._connecting.add_done_callback(self._connected)
         try:
-            return await asyncio.shield(self._connecting)
+            return await shield(self._connecting, expected=(NodeConnectionError, ProtocolError))
         except asyncio.CancelledError:
             task = asyncio.current_task()
             if task is not None and task.cancelling():
@@ -199,8 +200,6 @@ class NodeClient:
     def _connected(self, task: asyncio.Task[ClientConnection]) -> None:
         if self._connecting is task:
             self._connecting = None
-        if not task.cancelled():
-            task.exception()  # mark the exception as retrieved; all callers may have been cancelled
 
     async def _open(self) -> ClientConnection:
         """Open a connection.

@@ -70,7 +70,7 @@ _SHARED = {
     "asyncio": {
         *("AbstractEventLoop", "BaseTransport", "BufferedProtocol", "Protocol", "Transport", "WriteTransport"),
         *("CancelledError", "Condition", "Event", "Future", "Lock", "Semaphore", "Task", "TimerHandle"),
-        *("current_task", "ensure_future", "gather", "get_running_loop", "shield", "sleep", "timeout"),
+        *("current_task", "ensure_future", "gather", "get_running_loop", "sleep", "timeout"),
         *("wait", "wait_for", "wrap_future"),
     },
     "concurrent.futures": {"Executor", "Future"},

@@ -6,11 +6,11 @@ start offset in a fetch.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Generator, Hashable
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.cluster.replica.purgatory import EXPIRED
+from blumfeld.env.shielding import shield
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.internal_topics import INTERNAL_TOPICS
 from blumfeld.protocol.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
@@ -81,7 +81,7 @@ async def _wait_later(
     deleting: Awaitable[_Response],
     waiting: list[tuple[Partition, int, _PartitionResponse]],
 ) -> _Response:
-    response = await asyncio.shield(deleting)  # finish the deletion even if the client disconnects
+    response = await shield(deleting)  # finish the deletion even if the client disconnects
     return await _wait(broker, timeout_ms, response, waiting) if waiting else response
 
 

@@ -7,7 +7,6 @@ offset no longer applies if the topic is deleted and re-created.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Generator
 from copy import copy
 from typing import TYPE_CHECKING
@@ -16,6 +15,7 @@ from blumfeld.broker.request_slices import split_by_partitions
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.coordinator.group.offsets import commit_response, partition_count
+from blumfeld.env.shielding import shield
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_commit import (
     OffsetCommitRequest,
@@ -113,7 +113,7 @@ async def _merge_async(
     replies: Reply[list[Reply[OffsetCommitResponse]]], rejected: list[OffsetCommitResponseTopic]
 ) -> OffsetCommitResponse:
     if isinstance(replies, Awaitable):
-        replies = await asyncio.shield(replies)  # finish the commit even if the client disconnects
+        replies = await shield(replies)  # finish the commit even if the client disconnects
     return _merged([await maybe_await(reply) for reply in replies], rejected)
 
 

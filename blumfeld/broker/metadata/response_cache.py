@@ -19,6 +19,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, Generic, TypeAlias, TypeVar, cast
 
 from blumfeld.concurrency.executor import ThreadPool
+from blumfeld.env.shielding import shield
 from blumfeld.protocol.frame import EncodedResponse
 
 if TYPE_CHECKING:
@@ -135,7 +136,7 @@ class _PendingBuild:
     def join(self) -> asyncio.Future[EncodedResponse]:
         """Return a future for the response. Cancelling it does not affect other requests that wait for it."""
         self._waiting += 1
-        future = asyncio.shield(self.future)
+        future = shield(self.future)
         future.add_done_callback(self._leave)
         return future
 

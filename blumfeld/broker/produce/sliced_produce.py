@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.broker.request_types import OrderedResponse
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.awaitables import maybe_await
+from blumfeld.env.shielding import shield
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.messages.produce import (
     ProduceRequest,
@@ -56,7 +57,7 @@ def produce_in_parts(broker: Broker, request: ProduceRequest, produce: Callable[
 
 async def _await_parts(replies: list[Reply] | asyncio.Future[list[Reply]]) -> ProduceResponse | None:
     if isinstance(replies, asyncio.Future):
-        replies = await asyncio.shield(replies)
+        replies = await shield(replies, expected=(ProtocolError,))
     return _merged([await maybe_await(reply) for reply in replies])
 
 

@@ -39,6 +39,7 @@ from blumfeld.cluster.metadata.image import MetadataImage
 from blumfeld.cluster.metadata.versions import encode_record
 from blumfeld.cluster.raft.listener import BatchTooLargeError
 from blumfeld.concurrency.executor import run_in_thread
+from blumfeld.env.shielding import shield
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
@@ -191,7 +192,7 @@ class QuorumController:
             task = asyncio.get_running_loop().create_task(self._handle_expensive(term, request, context, decide))
             self._precompute_tasks.add(task)
             task.add_done_callback(self._precompute_tasks.discard)
-            return asyncio.shield(task)  # Finish the operation even if the caller is cancelled.
+            return shield(task)  # Finish the operation even if the caller is cancelled.
         return self._decide(term, state, mutation_quota, request, decide)
 
     def _is_expensive(self, key: ApiKey, request: Request) -> bool:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.cluster.replica.log_dir_move import LogDirMove, Stage, Throttle
 from blumfeld.concurrency.executor import run_in_thread
+from blumfeld.env.shielding import shield
 from blumfeld.security.quotas.rates import MS, SimpleRate, Window
 from blumfeld.storage.errors import StorageError
 
@@ -223,7 +224,7 @@ class LogDirMover:
         self._work[work] = None
         work.add_done_callback(self._work.pop)
         try:
-            await asyncio.shield(work)
+            await shield(work, expected=(OSError, StorageError))
         except OSError as error:
             future = running.move.future
             if not future.deleted:

@@ -25,6 +25,7 @@ from blumfeld.cluster.controller.default_replication import (
 )
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.config.topics import MIN_ISR
+from blumfeld.env.shielding import shield
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.partitioning import partition_for
@@ -162,7 +163,7 @@ class InternalTopic:
             await asyncio.gather(creation, return_exceptions=True)
 
     async def _wait_for_metadata(self, creation: asyncio.Task[bool]) -> None:
-        if await asyncio.shield(creation):
+        if await shield(creation):
             await self._in_metadata.wait()
 
     async def _create(self) -> bool:

@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
+from blumfeld.env.shielding import shield
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -36,7 +37,7 @@ class SpareProducerId:
 
     async def fetch(self) -> None:
         """Wait until a prefetched producer ID is available or the request to the controller has failed."""
-        await asyncio.shield(self._start_refill())
+        await shield(self._start_refill())
 
     async def stop(self) -> None:
         """Cancel any request in progress."""

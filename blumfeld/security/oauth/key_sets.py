@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.env import key_files, web
+from blumfeld.env.shielding import shield
 from blumfeld.security.oauth.claims import MAX_LOGGED_CHARS, InvalidTokenError
 
 if TYPE_CHECKING:
@@ -146,7 +147,7 @@ class HttpKeySet:
             if self._fetch_task is None and self._may_fetch(selector, is_known=key is not None):
                 self._start_fetch()
             if self._fetch_task is not None:
-                await asyncio.shield(self._fetch_task)
+                await shield(self._fetch_task)
             key = _select(self._keys, selector)
         if key is None:
             if self._last_error and not self._keys:
