@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from blumfeld.env.platform import system
+from blumfeld.env.running_loop import Running, swap_running
 from blumfeld.env.unpatched import real_time
 
 
@@ -16,7 +17,7 @@ class RealTimeEventLoop(asyncio.SelectorEventLoop):
 
     def __init__(self) -> None:
         selector = system.new_selector()
-        self._outer_loop: asyncio.AbstractEventLoop | None = None
+        self._outer = Running()
         monkey = sys.modules.get("gevent.monkey")
         self._is_greenlet = monkey is not None and monkey.is_module_patched("threading")
         if self._is_greenlet:
@@ -26,12 +27,11 @@ class RealTimeEventLoop(asyncio.SelectorEventLoop):
     def run_forever(self) -> None:
         if not self._is_greenlet:
             return super().run_forever()
-        self._outer_loop = asyncio._get_running_loop()
-        asyncio._set_running_loop(None)
+        self._outer = swap_running(Running())
         try:
             return super().run_forever()
         finally:
-            asyncio._set_running_loop(self._outer_loop)
+            swap_running(self._outer)
 
     def _hidden_during(self, select: Callable[..., Any]) -> Callable[..., Any]:
         """Wrap the selector's wait so that this loop does not count as running while other greenlets run.
@@ -41,12 +41,11 @@ class RealTimeEventLoop(asyncio.SelectorEventLoop):
         """
 
         def wait(timeout: float | None = None) -> Any:
-            asyncio._set_running_loop(self._outer_loop)
+            swap_running(self._outer)
             try:
                 return select(timeout)
             finally:
-                self._outer_loop = asyncio._get_running_loop()
-                asyncio._set_running_loop(self)
+                self._outer = swap_running(Running(self))
 
         return wait
 

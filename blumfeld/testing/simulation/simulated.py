@@ -53,7 +53,7 @@ def simulated(
     properties = {"broker.rack": RACK, **configs(config)}
 
     def decorate(test: Callable[..., Coroutine[Any, Any, T]]) -> Callable[..., T | None]:
-        parameters = dict(inspect.signature(test).parameters)
+        parameters = dict(_signature(test).parameters)
         if not inspect.iscoroutinefunction(test) or WORLD not in parameters:
             raise TypeError(f"@simulated requires a coroutine function with a `{WORLD}` parameter, got {test!r}")
 
@@ -87,6 +87,15 @@ def simulated(
         return run
 
     return decorate
+
+
+def _signature(test: Callable[..., object]) -> inspect.Signature:
+    """Return the signature without evaluating its annotations, whose names may exist only for type checkers."""
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        return inspect.signature(test, annotation_format=Format.STRING)
+    return inspect.signature(test)
 
 
 def _note_dead_tasks(universe: Universe) -> None:

@@ -13,6 +13,7 @@ import random
 import sys
 import threading
 import time
+import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, date, datetime, tzinfo
@@ -23,6 +24,15 @@ if TYPE_CHECKING:
     from blumfeld.testing.simulation.universe import Universe
 
 _AIOKAFKA_RECORDS = "aiokafka.producer.message_accumulator"
+_INITIAL_UUID_STATE = {
+    # Versions 1, 6 and 7 never go back behind their last timestamp, which may be real or from another simulation.
+    "_last_timestamp": None,
+    "_last_timestamp_v6": None,
+    "_last_timestamp_v7": None,
+    "_last_counter_v7": 0,
+    "_generate_time_safe": None,  # libuuid reads the real clock
+    "_node": 0x02_00_00_00_00_01,  # a locally administered MAC address, the same on every machine
+}
 
 
 class StdlibPatches:
@@ -32,6 +42,7 @@ class StdlibPatches:
         self._universe = universe
         self._random = random.Random(f"library {universe.seed}")  # noqa: S311  deterministic by design
         self._state = self._random.getstate()
+        self._uuid_state = dict(_INITIAL_UUID_STATE)
         self._thread = 0
         self._builder: Any = None
 
@@ -42,6 +53,7 @@ class StdlibPatches:
         replaced = self._replacements()
         outer = random.getstate()
         random.setstate(self._state)
+        self._swap_uuid_state()
         _replace(replaced)
         self.patch_aiokafka()
         try:
@@ -57,6 +69,13 @@ class StdlibPatches:
             _replace([(simulated, real) for real, simulated in replaced])
             self._state = random.getstate()
             random.setstate(outer)
+            self._swap_uuid_state()
+
+    def _swap_uuid_state(self) -> None:
+        """Exchange the variables of the `uuid` module with this simulation's copies."""
+        saved, active = self._uuid_state, vars(uuid)
+        for name in saved.keys() & active.keys():
+            saved[name], active[name] = active[name], saved[name]
 
     def patch_aiokafka(self) -> None:
         """Patch aiokafka to use simulated record timestamps, because its compiled code reads the system clock."""

@@ -18,18 +18,20 @@ import hashlib
 import logging
 from collections import deque
 from collections.abc import Callable, Coroutine
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from heapq import heappop, heappush
 from random import Random
 from struct import Struct
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from blumfeld.env.running_loop import Running, swap_running
 from blumfeld.testing.helpers.enums import accepts_enums
 from blumfeld.testing.simulation.clock import SimulatedClock
 from blumfeld.testing.simulation.host import Host
 from blumfeld.testing.simulation.logs import capture_logs
 from blumfeld.testing.simulation.network import Network
 from blumfeld.testing.simulation.stdlib_patches import StdlibPatches
+from blumfeld.testing.simulation.teardown import dispose
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -87,7 +89,7 @@ class Universe:
         self._numbers = 0
         self._hash = hashlib.blake2b(digest_size=8)
         self._event_log: deque[str] = deque(maxlen=MAX_LOG_LINES)
-        self._abandoned: list[set[asyncio.Task[Any]]] = []
+        self._abandoned: list[asyncio.Task[Any]] = []
         self._log_level = log_level
         self._is_closed = False
 
@@ -156,7 +158,7 @@ class Universe:
             Deadlock: If no events are left before the coroutine finishes.
             TimeoutError: If the time limit is reached.
         """
-        with self._running():
+        with _isolated(), self.library.applied(), capture_logs(self, self._log_level):
             running = self.host(on).run(main)
             deadline = self.now + limit_s
             queue = self._queue
@@ -179,24 +181,6 @@ class Universe:
             self.spent = 0.0
             return running.result()
 
-    @contextmanager
-    def _running(self) -> Iterator[None]:
-        """Set up the interpreter for a deterministic simulation during a `with` block.
-
-        This patches the standard library's time and randomness, captures log messages, and disables the garbage
-        collector, whose timing does not depend on the seed.
-        """
-        outer = asyncio._get_running_loop()
-        was_gc_enabled = gc.isenabled()
-        gc.disable()
-        try:
-            with self.library.applied(), capture_logs(self, self._log_level):
-                yield
-        finally:
-            if was_gc_enabled:
-                gc.enable()
-            asyncio._set_running_loop(outer)
-
     def close(self) -> None:
         """End the simulation: power off all hosts and close their unfinished coroutines.
 
@@ -206,12 +190,10 @@ class Universe:
             host.cut_power()
         self._is_closed = True
         abandoned, self._abandoned = self._abandoned, []
-        for tasks in abandoned:
-            for task in tasks:
-                with suppress(BaseException):
-                    coroutine = task.get_coro()
-                    assert coroutine is not None
-                    coroutine.close()
+        with _isolated():
+            # This loop rejects every call. Without one, `get_event_loop` in cleanup code would open a real loop.
+            swap_running(Running(asyncio.AbstractEventLoop()))  # type: ignore[abstract]
+            dispose(abandoned)
         self._queue.clear()
 
     def abandon(self, loop: SimulatedLoop) -> None:
@@ -222,7 +204,7 @@ class Universe:
         tasks = {task for task in asyncio.all_tasks(loop) if not task.done()}
         for task in tasks:
             task._log_destroy_pending = False  # type: ignore[attr-defined]
-        self._abandoned.append(tasks)
+        self._abandoned.extend(tasks)
 
     # --- The event log ---
 
@@ -252,3 +234,17 @@ class Universe:
     tell = log
     story = event_log
     note = record_event
+
+
+@contextmanager
+def _isolated() -> Iterator[None]:
+    """Hide the caller's event loop, and disable the garbage collector, whose timing does not depend on the seed."""
+    outer = swap_running(Running())
+    was_gc_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_gc_enabled:
+            gc.enable()
+        swap_running(outer)

@@ -232,3 +232,11 @@ def test_an_unprintable_exception_of_a_dead_task_fails_nothing(monkeypatch: pyte
 
     test()
     assert "handle() raised KeyError" in notes[0]
+
+
+@pytest.mark.skipif(sys.version_info < (3, 14), reason="Earlier versions evaluate annotations in the definition")
+def test_annotations_are_not_evaluated() -> None:
+    source = "async def test(world: Unknown) -> unknown.Result: return 'ran'"
+    names = {}
+    exec(compile(source, "test", "exec", dont_inherit=True), names)
+    assert simulated(brokers=1)(names["test"])() == "ran"

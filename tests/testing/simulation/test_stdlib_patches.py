@@ -13,6 +13,8 @@ import uuid
 from datetime import UTC, date, datetime
 from time import monotonic
 
+import pytest
+
 from blumfeld.testing.simulation import Universe
 
 YEAR = 2023
@@ -92,3 +94,16 @@ def test_other_threads_use_the_real_clock() -> None:
     universe.run(main())
     universe.close()
     assert found[0] > YEAR
+
+
+@pytest.mark.parametrize("name", sorted({"uuid1", "uuid4", "uuid6", "uuid7", "uuid8"} & vars(uuid).keys()))
+def test_uuids_do_not_depend_on_earlier_calls(name: str) -> None:
+    generate = getattr(uuid, name)
+
+    async def main() -> list[uuid.UUID]:
+        return [generate(), generate()]
+
+    first = Universe(1).run(main())
+    generate()  # with the real time
+    assert Universe(1).run(main()) == first
+    assert first[0] != first[1]

@@ -207,3 +207,12 @@ def test_power_cut_during_a_disk_call_stops_only_that_host(universe: Universe) -
             await server.run(write())
 
     universe.run(main())
+
+
+async def test_a_simulation_runs_inside_a_task(universe: Universe) -> None:
+    caller = asyncio.current_task()
+    assert universe.run(asyncio.sleep(1, "done")) == "done"
+    assert asyncio.current_task() is caller
+    with pytest.raises(TimeoutError):
+        universe.run(asyncio.sleep(10), limit_s=1)
+    assert asyncio.current_task() is caller

@@ -12,6 +12,7 @@ from typing import Any, Final
 from blumfeld.testing.helpers.matching.patterns import ANYTHING, Check, OneOf, walk
 
 _MISSPELLING_SIMILARITY: Final = 0.8
+_CONSTANT_LOADS: Final = ("LOAD_CONST", "LOAD_COMMON_CONSTANT")  # Python 3.15 loads None with the second
 
 
 def silent_predicates(pattern: Any) -> Iterator[str]:
@@ -26,7 +27,7 @@ def _returns_only_none(function: Any) -> bool:
     results = [
         step.argval is None
         if step.opname == "RETURN_CONST"
-        else before.opname == "LOAD_CONST" and before.argval is None and not step.is_jump_target
+        else before.opname in _CONSTANT_LOADS and before.argval is None and not step.is_jump_target
         for before, step in pairwise(dis.get_instructions(code) if code else ())
         if step.opname in ("RETURN_CONST", "RETURN_VALUE")
     ]
