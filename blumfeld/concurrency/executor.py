@@ -4,6 +4,8 @@ Use `run_in_thread` for work that waits for the disk and needs no ordering. Use 
 order, or on a limited number of threads. Only one Python thread runs at a time, and each CPU-bound thread delays the
 event loop by 0.1 ms. Therefore, each kind of CPU-heavy work gets a pool with a single thread.
 
+Awaiting work does not guarantee that the event loop runs: on Python 3.15, the future of quick work can be done at once.
+
 All threads come from the injected I/O environment (`Env`) or from that environment's event loop, so a simulation can
 schedule the work deterministically.
 """

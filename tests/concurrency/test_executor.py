@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import threading
 
-from blumfeld.concurrency.executor import ThreadPool, run_in_thread
+from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.env.threads import RealThreads
 
 
@@ -23,7 +24,7 @@ async def test_cancelled_work_is_skipped() -> None:
     pool, done, release = ThreadPool(RealThreads(), "test"), list[int](), threading.Event()
     pool.do(release.wait, 60)
     pool.do(done.append, 1).cancel()
-    await run_in_thread(int)  # the cancellation reaches the pool through the event loop
+    await asyncio.sleep(0)  # the cancellation reaches the pool through the event loop
     release.set()
     await pool.close()
     assert done == []

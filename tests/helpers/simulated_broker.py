@@ -3,12 +3,14 @@
 import asyncio
 from contextlib import contextmanager, nullcontext
 from types import SimpleNamespace
+from unittest.mock import patch
 
 from blumfeld.broker.request_types import Peer, PendingResponse
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import decode_response, encode_request
 from blumfeld.protocol.keys import ApiKey, request_class
 from blumfeld.security.principal import Principal
+from blumfeld.testing.simulation import loop, threads
 from blumfeld.testing.simulation.cluster import PORT, SimulatedCluster
 from blumfeld.testing.simulation.universe import Universe
 
@@ -53,7 +55,12 @@ class SimulatedBroker:
 
     def run(self, coroutine):
         """Run a coroutine in the broker's process. The other methods work only there."""
-        result = self._host.universe.run(coroutine, on=self._host.name)
+        # The simulation's rare stalls of a process or thread exceed SETTLE_S.
+        with (
+            patch.object(loop, "STALL_S", loop.ITERATION_DELAY_S),
+            patch.object(threads, "TAIL_DELAY_S", threads.USUAL_DELAY_S),
+        ):
+            result = self._host.universe.run(coroutine, on=self._host.name)
         assert not self._host.universe.failures
         return result
 
