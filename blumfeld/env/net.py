@@ -22,6 +22,8 @@ from blumfeld.env.resolver import Resolver
 if TYPE_CHECKING:
     from ssl import SSLContext
 
+    from blumfeld.env.disk import Buffer
+
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 DEFAULT_BACKLOG = 50  # Kafka's socket.listen.backlog.size
@@ -33,6 +35,18 @@ SERVERS_PER_SOCKET: Final = 4
 uvloop accepts one connection per server in each event loop iteration. With a single server, new connections to a busy
 broker would wait for hundreds of iterations.
 """
+
+
+def write_parts(transport: asyncio.WriteTransport, parts: Sequence[Buffer]) -> None:
+    """Write several buffers to a transport with one system call.
+
+    uvloop does that without a copy. asyncio's own `writelines` is unsafe in many releases since Python 3.12: it does
+    not pause the protocol, so its buffer has no limit (CVE-2024-12254), and it spins on an empty last part.
+    """
+    if type(transport).__module__ == "asyncio.selector_events":
+        transport.write(b"".join(parts))
+    else:
+        transport.writelines(parts)
 
 
 class Listener(Protocol):

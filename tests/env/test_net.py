@@ -10,7 +10,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from blumfeld.env.environment import Env
-from blumfeld.env.net import SERVERS_PER_SOCKET, RealNetwork
+from blumfeld.env.net import SERVERS_PER_SOCKET, RealNetwork, write_parts
 from blumfeld.node.ports import free_port
 
 
@@ -201,3 +201,20 @@ async def test_the_ipv6_address_of_localhost_is_skipped_if_ipv6_is_disabled(monk
     with pytest.raises(ConnectionRefusedError):
         await network.connect("localhost", port, asyncio.Protocol, 60)
     assert [call.args[1] for call in loop.create_connection.call_args_list] == used
+
+
+@pytest.mark.parametrize(
+    ("parts", "is_paused"),
+    [([b"a", memoryview(b"b"), b""], False), ([b"a", bytes(4 << 20), b""], True)],
+    ids=["small", "large"],
+)
+async def test_written_parts_pause_the_writer_if_needed_and_drain(parts, is_paused):
+    ours, theirs = socket.socketpair()
+    protocol = Mock(asyncio.Protocol)
+    transport, _ = await asyncio.get_running_loop().create_connection(lambda: protocol, sock=ours)
+    write_parts(transport, parts)
+    transport.close()
+    assert protocol.pause_writing.called == is_paused
+    reader, writer = await asyncio.open_connection(sock=theirs)
+    assert await reader.read() == b"".join(parts)  # The connection closes only once its buffer is empty.
+    writer.close()

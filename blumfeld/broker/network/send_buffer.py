@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.env.net import write_parts
 from blumfeld.storage.segment.file_slice import FileSlice
 
 if TYPE_CHECKING:
@@ -92,7 +93,7 @@ class SendBuffer:
             if not is_plain and (self._is_streaming or any(isinstance(part, FileSlice) for part in parts)):
                 self._write_to_stream(parts)
             else:
-                self._transport.writelines(parts)
+                write_parts(self._transport, parts)
         if self._sent_callbacks:
             self._run_sent_callbacks()
 

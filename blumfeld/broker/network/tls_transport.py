@@ -19,6 +19,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from blumfeld.env.net import write_parts
 from blumfeld.security.principal import ANONYMOUS
 from blumfeld.security.tls.failures import HANDSHAKE_ABORTED
 
@@ -224,7 +225,7 @@ class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
         for at in range(0, len(view), RECORD_BYTES):
             encrypt(view[at : at + RECORD_BYTES])
             records.append(outgoing.read())
-        self._socket.writelines(records)
+        write_parts(self._socket, records)
 
     def writelines(self, list_of_data: Iterable[Buffer]) -> None:
         self.write(b"".join(list_of_data))
