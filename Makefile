@@ -10,6 +10,11 @@ PYTHON ?= $(shell $(FIND_PYTHON))
 VENV := .venv
 BIN := $(VENV)/bin
 WORKERS ?= 2
+# nproc respects the processor affinity, but macOS lacks it.
+PROCESSORS = $(shell unset OMP_NUM_THREADS OMP_THREAD_LIMIT; nproc 2> /dev/null || getconf _NPROCESSORS_ONLN)
+# Each worker collects the whole suite, so more than eight gain little.
+AVAILABLE_WORKERS = $(or $(filter 1 2 3 4 5 6 7,$(PROCESSORS)),8)
+QUICK_WORKERS = $(if $(filter file,$(origin WORKERS)),$(AVAILABLE_WORKERS),$(WORKERS))
 # Most of the slower tests wait for processes, so more workers than processors finish sooner.
 TEST_WORKERS ?= $(shell expr 3 \* $(WORKERS))
 FRAMES ?= 100000
@@ -84,8 +89,8 @@ PYTEST = $(BIN)/python -m pytest -n $(TEST_WORKERS) --dist worksteal
 # A fixed hash seed gives sets of strings the same order in every run. `make check` runs tests/style.
 TIER = PYTHONHASHSEED=0 $(PYTEST) --ignore tests/style --tier
 
-test: TEST_WORKERS = $(WORKERS)
-test: venv  ## run the quick tests: those that start no process, and a few end-to-end ones
+test: TEST_WORKERS = $(QUICK_WORKERS)
+test: venv  ## run the quick tests: those that start no process, and a few end-to-end ones (WORKERS=2)
 	@$(TIER) quick -q $(ARGS)
 
 test-system: venv  ## run the tests with real processes, and the long simulations

@@ -24,6 +24,19 @@ pytest_plugins = [
 keep_bytecode()  # The tests start hundreds of processes.
 signal.signal(signal.SIGINT, signal.default_int_handler)  # Shells start background jobs with SIGINT ignored.
 
+_SUITE_VARIABLES = {"BLUMFELD_COMPOSE", "BLUMFELD_KERNEL", "BLUMFELD_REQUEST_PATH", "BLUMFELD_TIMES", "KAFKA_LIBS"}
+
+
+def _remove_users_variables() -> None:
+    """Keep the tests away from the cluster and the settings that the user's shell exports."""
+    for name in os.environ.keys() - _SUITE_VARIABLES:
+        if name.startswith(("BLUMFELD_", "KAFKA_", "SCHEMA_REGISTRY_")):
+            del os.environ[name]
+
+
+if "PYTEST_CURRENT_TEST" not in os.environ:  # A nested pytest gets its variables from the test that started it.
+    _remove_users_variables()
+
 
 def pytest_configure(config: pytest.Config) -> None:
     """Keep the plugins that `addopts` disables out of the pytest processes that tests start. `-p NAME` restores one."""

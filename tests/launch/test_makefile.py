@@ -50,3 +50,14 @@ def test_choice_of_python(pythons, arguments, expected, tmp_path):
     done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False)
     assert expected in done.stdout + done.stderr
     assert (done.returncode == 0) == expected.startswith("installed")
+
+
+@pytest.mark.parametrize(
+    ("processors", "arguments", "workers"),
+    [(1, [], 1), (7, [], 7), (8, [], 8), (12, [], 8), (4, ["WORKERS=2"], 2), (4, ["TEST_WORKERS=16"], 16)],
+)
+def test_workers_of_the_quick_tests(processors, arguments, workers, tmp_path):
+    (tmp_path / "nproc").write_text(f"#!/bin/sh\necho {processors}\n")
+    (tmp_path / "nproc").chmod(0o755)
+    command = [shutil.which("make"), "--dry-run", "--old-file=venv", "test", *arguments]
+    assert f" -n {workers} " in subprocess.check_output(command, cwd=ROOT, env={"PATH": str(tmp_path)}, text=True)
