@@ -9,9 +9,19 @@ from __future__ import annotations
 import asyncio
 import threading
 import traceback
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar
+
+if TYPE_CHECKING:
+    from blumfeld.testing.kafka import Kafka
+
+    P = ParamSpec("P")
+    R = TypeVar("R")
+
+    def _awaitable(method: Callable[Concatenate[Kafka, P], R]) -> Callable[Concatenate[Aio, P], Coroutine[Any, Any, R]]:
+        """Derive the type of a method of `Aio` from that of `Kafka`."""
+        raise NotImplementedError
 
 
 class Startable(Protocol):
@@ -25,10 +35,43 @@ class Startable(Protocol):
 class Aio:
     """A proxy that makes every method of a `Kafka` object awaitable. The methods' arguments are unchanged."""
 
+    if TYPE_CHECKING:  # at run time, `__getattr__` finds every method, including mocks and those of a subclass
+        another = _awaitable(Kafka.another)
+        assert_committed = _awaitable(Kafka.assert_committed)
+        assert_consumed = _awaitable(Kafka.assert_consumed)
+        assert_not_produced = _awaitable(Kafka.assert_not_produced)
+        assert_produced = _awaitable(Kafka.assert_produced)
+        close = _awaitable(Kafka.close)
+        committed = _awaitable(Kafka.committed)
+        consume = _awaitable(Kafka.consume)
+        created_topics = _awaitable(Kafka.created_topics)
+        delete_topic = _awaitable(Kafka.delete_topic)
+        elect_unclean = _awaitable(Kafka.elect_unclean)
+        groups = _awaitable(Kafka.groups)
+        isr = _awaitable(Kafka.isr)
+        leaders = _awaitable(Kafka.leaders)
+        made_topics = _awaitable(Kafka.made_topics)
+        members = _awaitable(Kafka.members)
+        move_leader = _awaitable(Kafka.move_leader)
+        offsets = _awaitable(Kafka.offsets)
+        produce = _awaitable(Kafka.produce)
+        produce_messages = _awaitable(Kafka.produce_messages)
+        replicas = _awaitable(Kafka.replicas)
+        run = _awaitable(Kafka.run)
+        seed = _awaitable(Kafka.seed)
+        topic = _awaitable(Kafka.topic)
+        topics = _awaitable(Kafka.topics)
+        transaction = _awaitable(Kafka.transaction)
+        transactions = _awaitable(Kafka.transactions)
+        wait_for_assignment = _awaitable(Kafka.wait_for_assignment)
+        wait_until = _awaitable(Kafka.wait_until)
+        wait_until_consumed = _awaitable(Kafka.wait_until_consumed)
+        with_timeout = _awaitable(Kafka.with_timeout)
+
     def __init__(self, kafka: object) -> None:
         self._kafka = kafka
 
-    def __getattr__(self, name: str) -> Callable[..., Awaitable[Any]]:
+    def __getattr__(self, name: str) -> Callable[..., Coroutine[Any, Any, Any]]:
         call = getattr(self._kafka, name)
         if not callable(call):
             raise AttributeError(f"{name} is not a method: use kafka.{name} instead of kafka.aio.{name}")

@@ -1,14 +1,21 @@
-"""Tests `Cluster` as an asynchronous context manager."""
+"""Tests `kafka.aio`, and `Cluster` as an asynchronous context manager."""
 
 from __future__ import annotations
 
 import asyncio
+import inspect
+import re
+import subprocess
+import sys
 import threading
+from pathlib import Path
+from unittest import mock
 from uuid import uuid4
 
 import pytest
 
-from blumfeld.testing import Cluster
+from blumfeld.testing import Cluster, Kafka
+from blumfeld.testing.aio import Aio
 
 
 class GatedCluster(Cluster):
@@ -55,3 +62,54 @@ async def test_only_a_blocking_call_points_to_aio(kafka, kafka_topic):
             await getattr(kafka.aio, name)(*arguments, timeout=0)
         assert "kafka.aio" not in str(failure.value)
         assert not [entry for entry in failure.traceback if "concurrent" in str(entry.path)]
+
+
+def test_every_method_of_kafka_has_its_type_in_aio():
+    methods = {name for name, _ in inspect.getmembers(Kafka, inspect.isfunction) if not name.startswith("_")}
+    declared = re.findall(r"(\w+) = .*_awaitable\(Kafka\.\1\)", inspect.getsource(Aio))
+    assert set(declared) == methods
+
+
+async def test_aio_calls_a_method_that_was_mocked_later(kafka):
+    aio = kafka.aio
+    with mock.patch.object(kafka, "topics", return_value=["mocked"]):
+        assert await aio.topics() == ["mocked"]
+
+
+TYPED_PROGRAM = """
+import asyncio
+from typing import assert_type
+
+from blumfeld.testing import Consumed, DecodedRecord, Kafka
+
+class Shop(Kafka):
+    def order(self, item: str) -> None: ...
+
+async def main(kafka: Shop) -> None:
+    assert_type(await kafka.aio.produce("orders", "tea", key="a"), list[tuple[int, int]])
+    assert_type(await kafka.aio.consume("orders"), list[Consumed])
+    assert_type(await kafka.aio.consume("orders", decode=True), list[DecodedRecord])
+    assert_type(await kafka.aio.assert_produced("orders", times=1), list[Consumed])
+    assert_type(await asyncio.create_task(kafka.aio.topic()), str)
+    await kafka.aio.order("tea")
+    await kafka.aio.produce("orders", kye="a")  # type: ignore[call-arg]
+    await kafka.aio.assert_produced("orders", tiems=1)  # type: ignore[call-overload]
+"""
+
+
+@pytest.mark.slow
+def test_mypy_knows_the_arguments_and_results_of_aio(tmp_path):
+    """In strict mode, an ignore comment fails unless its line has that error."""
+    command = [
+        sys.executable,
+        "-m",
+        "mypy",
+        "--config-file=",
+        "--strict",
+        "--follow-imports=silent",
+        f"--cache-dir={tmp_path}",
+        "-c",
+        TYPED_PROGRAM,
+    ]
+    done = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, text=True, timeout=200)
+    assert done.returncode == 0, done.stdout + done.stderr
