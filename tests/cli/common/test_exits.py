@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import io
 import os
 import signal
+import subprocess
 import sys
 from unittest.mock import Mock
 
 import pytest
 
 from blumfeld.cli import container
-from blumfeld.cli.common.exits import Interrupted, ending_process
+from blumfeld.cli.common.exits import Interrupted, ending_process, ignoring_closed_pipe
 from blumfeld.cli.kafka_tools import TOOLS
 from blumfeld.cli.main import main
 from blumfeld.cli.records.output_sinks import Sink
@@ -43,6 +45,54 @@ def test_a_full_disk_is_one_line(line, buffering, capsys):
         assert exit_code(line, stdout) == 1
     [message] = capsys.readouterr().err.splitlines()
     assert message.startswith("Error: Cannot write the output: No space left on device. Free some space")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("unbuffered", ["", "1"])
+def test_output_that_is_cut_inside_its_last_write_fails(unbuffered, tmp_path):
+    resource = pytest.importorskip("resource")
+    with (tmp_path / "output").open("w") as file:
+        done = subprocess.run(
+            [sys.executable, "-B", "-m", "blumfeld", "--version"],
+            stdout=file,
+            stderr=subprocess.PIPE,
+            env={**os.environ, "PYTHONUNBUFFERED": unbuffered},
+            preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (4, 4)),
+        )
+    assert done.returncode == 1
+    [message] = done.stderr.splitlines()
+    assert message.startswith(b"Error: Cannot write the output")
+
+
+def test_unbuffered_output_reaches_its_file_at_once(monkeypatch, tmp_path):
+    path = tmp_path / "output"
+    with io.TextIOWrapper(path.open("wb", 0), "ascii", "backslashreplace", write_through=True) as stdout:
+        monkeypatch.setattr(sys, "stdout", stdout)
+        with ending_process():
+            sys.stdout.write("thé")
+            assert path.read_bytes() == rb"th\xe9"
+        assert sys.stdout is stdout
+
+
+@pytest.mark.parametrize("method", ["write", "flush"])
+@pytest.mark.parametrize(
+    ("platform", "number", "code"), [("linux", errno.EPIPE, 0), ("win32", errno.EINVAL, 0), ("linux", errno.EINVAL, 1)]
+)
+def test_a_command_finishes_only_if_the_error_means_a_closed_pipe(platform, number, code, method):
+    def command():
+        with ending_process(), ignoring_closed_pipe("stdout"):
+            sys.stdout.write("created")
+            sys.stdout.flush()
+            sys.exit(0)
+
+    with open(os.devnull, "wb") as null, pytest.MonkeyPatch.context() as patch:
+        stdout = Mock(isatty=lambda: False, fileno=null.fileno)
+        getattr(stdout, method).side_effect = OSError(number, "failed")
+        patch.setattr(sys, "stdout", stdout)
+        patch.setattr(sys, "platform", platform)
+        with pytest.raises(SystemExit) as end:
+            command()
+    assert end.value.code == code
 
 
 def test_a_closed_output_fails_only_a_command_that_needs_it(capsys):
