@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, TypeVar, cast
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import NodeContext
+    from blumfeld.broker.context import Broker, NodeContext
     from blumfeld.broker.middleware.chain import Layer, Middleware
     from blumfeld.broker.network.listener import Listener
     from blumfeld.cluster.controller.quorum_controller import QuorumController
@@ -50,6 +50,11 @@ class Node:
     on_stop: list[Callable[[], object]] = field(default_factory=list)
     """Callbacks that remove active faults when the node stops."""
     _components: dict[object, object] = field(default_factory=dict)
+
+    @property
+    def broker(self) -> Broker | None:
+        """The node's broker, or None on a controller-only node."""
+        return None if self.clock_moved is None else cast("Broker", self.member)
 
     def component(self, factory: Callable[[Node], T]) -> T:
         """Return this node's single instance of a component, creating it with `factory` on first use."""

@@ -8,14 +8,13 @@ its session, no matter how far the clock jumps.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 from blumfeld.control.injection.fault_injector import is_fetch
 from blumfeld.control.node import BadRequest
 from blumfeld.env.clock import AdjustableClock
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Broker
     from blumfeld.control.node import Node
 
 MAX_ADVANCE_S = 100 * 365 * 86_400.0
@@ -38,8 +37,8 @@ def advance(node: Node, *, seconds: float) -> dict[str, Any]:
     if not 0 <= seconds <= MAX_ADVANCE_S:
         raise BadRequest(f"the `seconds` argument must be between 0 and {MAX_ADVANCE_S:.0f}, got {seconds!r}")
     _clock(node).advance(seconds)
-    if node.clock_moved is not None:
-        cast("Broker", node.member).purgatory.expire_matching(is_fetch, seconds)
+    if node.broker is not None:
+        node.broker.purgatory.expire_matching(is_fetch, seconds)
     return _after_change(node)
 
 

@@ -171,6 +171,6 @@ def evicted(node: Node) -> dict[str, list[str]]:
 
 
 def _evictions(node: Node) -> Evictions:
-    if node.clock_moved is None:
+    if node.broker is None:
         raise BadRequest(f"node {node.member.node_id} is a controller-only node: send this request to a broker")
     return node.component(Evictions)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.control.node import BadRequest
@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 
 async def list_end_offsets(node: Node) -> list[dict[str, Any]]:
     """List all topics, with the index, high watermark and log end offset of each partition that this broker leads."""
-    if node.clock_moved is None:  # a controller-only node
+    broker = node.broker
+    if broker is None:
         return []
-    broker = cast("Broker", node.member)
     return await maybe_await(broker.time_slicer.result_of(_describe_topics(broker)))
 
 
@@ -54,11 +54,11 @@ async def remove_records(node: Node, *, offsets: dict[str, Any]) -> list[str]:
     records. Call this on every broker, because any replica can become the leader, and again after a restart. Return the
     partitions that failed.
     """
-    if node.clock_moved is None:
+    broker = node.broker
+    if broker is None:
         raise BadRequest(f"node {node.member.node_id} is a controller-only node: send this request to a broker")
     if not all(map(_is_list_of_offsets, offsets.values())):
         raise BadRequest('offsets must have a list of offsets for each topic ID, as in {"TOPIC_ID": [3, 0]}')
-    broker = cast("Broker", node.member)
     removals = node.component(_removals)
     removals.update(offsets)
     for deleted in removals.keys() - map(uuid_to_text, broker.image.topics.by_id):

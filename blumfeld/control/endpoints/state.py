@@ -9,7 +9,7 @@ Invariant: a broker releases held requests by itself after `MAX_HOLD_S` seconds.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 from blumfeld.broker.metadata.published_image import wait_for_metadata
 from blumfeld.cluster.controller.activation import initial_min_isr_records
@@ -20,13 +20,14 @@ from blumfeld.control.node import BadRequest
 from blumfeld.protocol.messages.metadata_log import ClientQuotaRecord, ConfigRecord, RemoveTopicRecord
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Broker
     from blumfeld.cluster.controller.decision import ControllerState
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.control.node import Node
     from blumfeld.protocol.schema import Record
 
 MAX_HOLD_S = 30.0
+METADATA_WAIT_MS = 15_000
+"""Half of `MAX_HOLD_S`, so that a wait fails before its hold expires."""
 OFFSETS_TOPIC_WAIT_MS = 3_000
 POLL_S = 0.001
 
@@ -42,7 +43,7 @@ class RequestHold:
 
     def hold(self) -> None:
         """Keep receiving client requests, but do not start handling them."""
-        if self._node.clock_moved is not None:
+        if self._node.broker is not None:
             self.had_members = self._node.component(Evictions).before_reset()
         for listener in self._node.listeners:
             listener.hold()
@@ -71,13 +72,15 @@ async def release(node: Node, *, offset: int = -1) -> None:
     """Resume serving clients once the metadata has reached `offset` and the group coordinator has loaded."""
     try:
         await wait_for_offset(node, offset)
-        broker = cast("Broker", node.member)
+        broker = node.broker
+        if broker is None:
+            return
         if node.component(RequestHold).had_members:
             # Without its topic, the coordinator rejects commits with NOT_COORDINATOR. librdkafka then waits for another
             # broker to become the coordinator, which never happens.
             await broker.groups.topic.ensure(OFFSETS_TOPIC_WAIT_MS)
         # loading takes milliseconds
-        while node.clock_moved is not None and broker.groups.runtime.is_loading:  # noqa: ASYNC110
+        while broker.groups.runtime.is_loading:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
         if node.component(RequestHold).had_members:
             node.component(Evictions).after_hold()
@@ -87,10 +90,10 @@ async def release(node: Node, *, offset: int = -1) -> None:
 
 async def wait_for_offset(node: Node, offset: int) -> None:
     """Wait until this broker has applied the metadata up to `offset`. Raises `BadRequest` on timeout."""
-    if node.clock_moved is None:  # a controller-only node
+    broker = node.broker
+    if broker is None:
         return
-    broker = cast("Broker", node.member)
-    if not await wait_for_metadata(broker, lambda image: image.offset >= offset, MAX_HOLD_S * 500):
+    if not await wait_for_metadata(broker, lambda image: image.offset >= offset, METADATA_WAIT_MS):
         raise BadRequest(f"timed out waiting for broker {broker.node_id} to reach metadata offset {offset}")
 
 

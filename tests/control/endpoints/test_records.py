@@ -34,7 +34,7 @@ async def test_only_a_leader_deletes_and_no_consumer_skips_its_future_records(
     partition.is_leader, partition.isolated_offset = is_leader, EARLIER
     broker = Mock(time_slicer=SimpleNamespace(result_of=list), replicas=Mock(all=lambda: [partition]))
     broker.image.topics.by_id, removals = [TOPIC_ID], {"a deleted topic": [1]}
-    await remove_records(Mock(member=broker, component=lambda _: removals), offsets={uuid_to_text(TOPIC_ID): offsets})
+    await remove_records(Mock(broker=broker, component=lambda _: removals), offsets={uuid_to_text(TOPIC_ID): offsets})
     assert removals == {uuid_to_text(TOPIC_ID): offsets}
     assert partition.isolated_offset == isolated_offset
     assert [call.args for call in log.advance_log_start_offset.call_args_list] == [(offsets[-1],)] * is_advanced
@@ -43,4 +43,4 @@ async def test_only_a_leader_deletes_and_no_consumer_skips_its_future_records(
 
 async def test_a_controller_only_node_rejects_the_request():
     with pytest.raises(BadRequest, match="controller-only node: send this request to a broker"):
-        await remove_records(Mock(clock_moved=None), offsets={})
+        await remove_records(Mock(broker=None), offsets={})
