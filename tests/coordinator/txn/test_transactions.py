@@ -333,3 +333,16 @@ def test_transaction_version_can_change_during_a_transaction() -> None:
 
 def _raise_epoch(world: TransactionHarness, epoch: int) -> None:
     world.machine.transactions["ada"] = world.transaction()._replace(producer_epoch=epoch)
+
+
+def test_an_abandoned_transaction_times_out_while_another_producer_is_busy() -> None:
+    """A new transaction must not postpone the check for timeouts."""
+    world = TransactionHarness()
+    world.producer("crashed").ready().add("orders-0").ok()
+    busy = world.producer("busy").ready()
+    deadline_ms = world.now_ms + TIMEOUT_MS + 2 * world.config.abort_interval_ms
+    while world.now_ms < deadline_ms:
+        busy.add("orders-0").ok()
+        busy.commit().ok()
+        world.advance(world.config.abort_interval_ms // 2)
+    assert world.state("crashed") is TransactionState.COMPLETE_ABORT

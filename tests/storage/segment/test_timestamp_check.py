@@ -117,3 +117,14 @@ def test_check_is_repeated_after_the_process_runs_out_of_file_descriptors(clock:
     run_retention(harness)
     assert (log.log_dir.error, log.log_start_offset) == (None, 3)
     harness.release()
+
+
+def test_retention_waits_for_the_check_of_each_of_two_segments(harness: LogManagerHarness) -> None:
+    log, now_ms = written(harness, 0), harness.clock.time_ms()
+    assert not log.append_as_leader(sized_batch(5000, timestamp=now_ms - 10 * DAY_MS), 1, now_ms=now_ms).error
+    log.roll()
+    log.update_high_watermark(2)
+    # The damaged index makes the first segment look expired too.
+    log = reopened(harness, log.segments[0].time_index.path, lambda index: bytes(3) + index[3:])
+    run_retention(harness)
+    assert log.log_start_offset == 0
