@@ -29,11 +29,19 @@ class Control:
         is_paused: Returns whether the node's process is paused and therefore cannot respond.
     """
 
-    def __init__(self, url: str | None, who: str = "the node", is_paused: Callable[[], bool] = lambda: False) -> None:
+    def __init__(
+        self,
+        url: str | None,
+        who: str = "the node",
+        is_paused: Callable[[], bool] = lambda: False,
+        _advice: Callable[[], str] = lambda: "",
+    ) -> None:
         self.url = url
         self.timeout_s = TIMEOUT_S
         self._name = who
         self._is_paused = is_paused
+        self._advice = _advice
+        """Returns the fix for a node that does not respond, if one is known."""
 
     def call(self, verb: str, /, **arguments: Any) -> Any:
         """Call a control port endpoint and wait for its response.
@@ -88,6 +96,8 @@ class Control:
             connection.request("POST", url.path, body, {"Content-Type": "application/json"})
             yield read_response
         except OSError as error:
+            if advice := self._advice():
+                raise ControlError(f"{no_response(self._name, error)}. {advice}") from error
             raise no_response(self._name, error) from error
         finally:
             connection.close()

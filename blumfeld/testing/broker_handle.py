@@ -121,7 +121,13 @@ class BrokerHandle:
     def control(self) -> Control:
         """The client for this broker's control port."""
         self._ready_broker()
-        return Control(self._control, f"broker {self.id}", lambda: self.is_paused)
+        return Control(self._control, f"broker {self.id}", lambda: self.is_paused, self._explain_silence)
+
+    def _explain_silence(self) -> str:
+        """Return advice if the handle still has the control port of the previous process."""
+        return (
+            "The broker was started again: call its wait_ready() first" if self._is_starting and self.is_running else ""
+        )
 
     @property
     def metrics(self) -> str | None:

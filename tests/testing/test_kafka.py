@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import multiprocessing
+import traceback
 from datetime import UTC, datetime
 
 import pytest
 
+from blumfeld.control.client import ControlError
 from blumfeld.testing import Cluster, ErrorCode, Kafka, Message, NoBroker, RequestFailed, unique_name
 
 
@@ -64,6 +66,37 @@ def test_attribute_error_points_to_the_cluster_attribute(kafka: Kafka) -> None:
         kafka.clock  # noqa: B018
     with pytest.raises(AttributeError, match=r"no attribute 'clocks'$"):
         kafka.clocks  # noqa: B018
+
+
+@pytest.mark.parametrize("guess", ["create_topic", "create_topics"])
+def test_attribute_error_names_only_the_method_that_creates_a_topic(kafka: Kafka, guess: str) -> None:
+    for client in (kafka, kafka.aio):
+        with pytest.raises(AttributeError) as caught:
+            getattr(client, guess)
+        assert traceback.format_exception(caught.value)[-1].endswith("; use kafka.topic(name)\n")
+
+
+@pytest.mark.slow
+def test_call_to_a_starting_broker_names_wait_ready() -> None:
+    with Cluster(keep_data=True) as cluster:
+        cluster.broker.kill()
+        with pytest.raises(ControlError) as stopped:
+            cluster.broker.control.call("faults")
+        assert "wait_ready" not in str(stopped.value)
+
+        cluster.broker.start()
+        for call in (
+            cluster.requests,
+            cluster.reset,
+            cluster.snapshot,
+            lambda: cluster.clock.advance(1),
+            lambda: cluster.fault("produce", delay=1),
+        ):
+            with pytest.raises(ControlError, match=r"call its wait_ready\(\) first"):
+                call()
+
+        cluster.broker.wait_ready()
+        assert cluster.requests() == []
 
 
 def test_wait_timeout_reports_the_last_observed_state(kafka: Kafka) -> None:
