@@ -45,6 +45,48 @@ def reader_environment() -> dict[str, str]:
     }
 
 
+IMPORTED_APPLICATION = """
+import os
+
+from confluent_kafka import Producer
+
+producer = Producer({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]})
+
+
+def order(item):
+    producer.produce("carts", item)
+    producer.flush()
+"""
+TEST_OF_IMPORTED_APPLICATION = """
+import shop
+
+
+def test_an_order_is_sent(kafka):
+    shop.order("tea")
+    kafka.assert_produced("carts", "tea", times=1)
+"""
+
+
+@pytest.mark.slow
+def test_readme_recipe_for_an_address_that_is_read_at_import(
+    tmp_path: Path, reader_environment: dict[str, str]
+) -> None:
+    page = ROOT / "README.md"
+    settings = re.findall(r"blumfeld_(?:env|broker) = \[.*?\]", page.read_text(encoding="utf-8"))
+    files = named_files(page) | {"shop.py": IMPORTED_APPLICATION, "test_shop.py": TEST_OF_IMPORTED_APPLICATION}
+    files["pyproject.toml"] += "\n".join(settings)
+    files["test_kitchen.py"] = files["test_kitchen.py"].replace("@pytest.mark.kafka(brokers=3)\n", "")
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+
+    command = [sys.executable, "-m", "pytest", "-q"]
+    done = subprocess.run(
+        command, cwd=tmp_path, env=reader_environment, capture_output=True, text=True, timeout=PATIENCE_S
+    )
+    assert "\n3 passed in " in done.stdout, done.stdout + done.stderr
+    assert "Kafka notes" not in done.stdout, done.stdout
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("guide", ["testing.md", "chaos.md"])
 def test_opening_task_prints_what_the_guide_shows(
