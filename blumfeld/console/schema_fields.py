@@ -20,6 +20,7 @@ class _Original(NamedTuple):
     data: bytes
     text: str
     encoder: Encoder
+    message: str
 
 
 def _original(serde: Serde, record: Consumed | None, part: str) -> _Original | None:
@@ -31,7 +32,7 @@ def _original(serde: Serde, record: Consumed | None, part: str) -> _Original | N
     with suppress(ValueError):  # the form then offers the bytes
         if frame is not None and (loaded := serde.load(frame.schema_id)):
             decoded = loaded.decode(frame.body, as_json=True)
-            return _Original(data, to_form_text(decoded.value), Encoder(loaded, decoded.message))
+            return _Original(data, to_form_text(decoded.value), Encoder(loaded, decoded.message), decoded.message)
     return None
 
 
@@ -72,6 +73,8 @@ def encode(
     for preferred in [None] if original is None else [original.encoder, None]:
         try:
             if encoder := preferred or serde.latest(topic, part):
+                if original is not None:
+                    encoder = encoder.for_copy_of(original.message, warn)
                 if encoder.schema.id:
                     return encoder.encode(encoder.parse(text), warn), []
                 data, header = encoder.encode_with_header(encoder.parse(text), part, warn)

@@ -65,8 +65,22 @@ class Encoder:
         self.title = loaded.title
         self.codec = loaded.codec
         self.definition = loaded.definition
+        self._loaded = loaded
         self._message = message
         self._message_type = loaded.codec.write_message_type(message)
+
+    def for_copy_of(self, message: str, warn: Warn) -> Encoder:
+        """Return an encoder that keeps the Protobuf message type of a copied record, unless a type was selected.
+
+        `warn` is called if this schema lacks the type.
+        """
+        if self._message or not message or self.schema.schema_type != "PROTOBUF":
+            return self
+        try:
+            return Encoder(self._loaded, message)
+        except ValueError:
+            warn(f"{self.title} has no message {message}, so its first message type is used")
+            return self
 
     def encode(self, value: Any, warn: Warn | None = None) -> bytes:
         """Serialize a value in Confluent's wire format, with the schema ID as a prefix.

@@ -158,8 +158,12 @@ class RecordEncoder:
                 return message
             is_json_text = isinstance(value, str) and not encoder.accepts(value)
             return self._with_value(message, part, encoder, encoder.parse(value) if is_json_text else value)
+        message_type = str(fields.get(f"{part}_message") or "")
         if part in self._selected_parts:
-            return self._with_value(message, part, self.encoders[part], value)
+            encoder = self.encoders[part].for_copy_of(message_type, partial(self._warn_once, f"{part} type"))
+            return self._with_value(message, part, encoder, value)
+        if (selected := self._messages[part]) and not f".{message_type}".endswith(f".{selected}"):
+            self._warn_once(f"{part} type", f"--{part}-message needs --{part}-schema to convert an exported {part}")
         loaded = self._serde.load(schema_id) if isinstance(schema_id, int | str) else None
         if loaded is None:
             raise ValueError(f"the registry has no schema {schema_id}")
@@ -174,8 +178,7 @@ class RecordEncoder:
             return message  # the original bytes also keep unknown Protobuf fields
         if value is None and (data is not None or not Encoder(loaded).accepts(None)):
             return replace(message, **{part: None})  # type: ignore[arg-type]
-        encoder = Encoder(loaded, str(fields.get(f"{part}_message") or ""))
-        return self._with_value(message, part, encoder, value)
+        return self._with_value(message, part, Encoder(loaded, message_type), value)
 
     def _with_value(self, message: Message, part: str, encoder: Encoder, value: Any) -> Message:
         headers = [header for header in message.headers if header[0] != HEADER_NAMES[part]]
