@@ -17,8 +17,10 @@ from blumfeld.cli.common.client_config import build_client_security, read_client
 from blumfeld.cli.servers.crash_test_formats import SCHEMA_ID_FIELDS, FileRecord, parse_records
 from blumfeld.cli.servers.startup_errors import report_startup_errors
 from blumfeld.cli.servers.temporary_broker import (
+    SEED_WARNING,
     UpProcess,
     open_control_port,
+    show_new_lines,
     show_variable_warnings,
 )
 from blumfeld.client import record_json
@@ -36,7 +38,7 @@ from blumfeld.launch.settings.shared_variables import skip_invalid
 from blumfeld.launch.text_files import MAX_FILE_BYTES
 
 if TYPE_CHECKING:
-    from blumfeld.cli.records.record_encoding import RecordEncoder
+    from blumfeld.cli.servers.crash_test_schemas import InputEncoder
 
 
 class InputLine(NamedTuple):
@@ -80,24 +82,25 @@ def encode_inputs(lines: Sequence[InputLine], broker: Broker) -> list[Input]:
     return inputs
 
 
-def _encoder(topic: str, broker: Broker) -> RecordEncoder | None:
+def _encoder(topic: str, broker: Broker) -> InputEncoder | None:
     if broker.serde is None:
         return None
     from blumfeld.cli.records.record_encoding import RecordEncoder
+    from blumfeld.cli.servers.crash_test_schemas import InputEncoder
     from blumfeld.schemas.registry_client import RegistryError
 
     latest: Mapping[str, None] = {"key": None, "value": None}
     try:
-        return RecordEncoder(broker.serde.client, topic, latest, latest, uses_header=False)
+        return InputEncoder(RecordEncoder(broker.serde.client, topic, latest, latest, uses_header=False), broker.serde)
     except ValueError as error:
         # The encoder extends a registry's error with advice that applies only to `produce`.
         cause = error.__context__ if isinstance(error.__context__, RegistryError) else error
         raise click.ClickException(f"cannot load the schemas of the topic {topic}: {cause}") from None
 
 
-def _encode(record: FileRecord, encoder: RecordEncoder | None) -> Message:
+def _encode(record: FileRecord, encoder: InputEncoder | None) -> Message:
     if encoder is not None:
-        return encoder.from_fields(record.fields_to_encode(encoder.encoders))
+        return encoder.encode(record)
     if SCHEMA_ID_FIELDS & record.fields.keys():
         raise ValueError("the record was exported with a schema; pass --registry, and a --seed that has the schema")
     return record_json.from_fields(record.fields_to_encode(()))
@@ -136,6 +139,7 @@ def start_broker(
         except StartFailed as error:
             raise click.ClickException(str(error)) from error
         show_variable_warnings(process.process.log_file, shown)
+        show_new_lines(process.process.log_file, SEED_WARNING, shown)
         environment = command_environment(ready, process.ready_file, os.environ) | dict(tools)
         environment["BLUMFELD_CLUSTER_CONTROL"] = open_control_port(process, ready, cleanup)
         path = ready.clients.get("java")

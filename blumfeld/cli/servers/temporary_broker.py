@@ -15,11 +15,12 @@ if TYPE_CHECKING:
     from blumfeld.node.ready_file import Ready
 
 START_TIMEOUT_S: Final = 90.0
+SEED_WARNING: Final = "Warning: The seed "
 _INPUT_WARNINGS: Final = (
     " Seed topic",
     "Warning: --",
     "Warning: ACL rule ",
-    "Warning: The seed ",
+    SEED_WARNING,
     " cannot also accept connections on ",
 )
 _VARIABLE_WARNING: Final = "Warning: The test brokers "
@@ -125,9 +126,14 @@ def show_seed_warnings(log_file: str) -> None:
 
 
 def show_variable_warnings(log_file: str, shown: set[str]) -> None:
-    """Print which variables the broker applies and ignores. Skip the lines in `shown`, and add the others to it."""
+    """Print which variables the broker applies and ignores, except for the lines in `shown`."""
+    show_new_lines(log_file, _VARIABLE_WARNING, shown)
+
+
+def show_new_lines(log_file: str, prefix: str, shown: set[str]) -> None:
+    """Print the lines of a log that start with `prefix`. Skip the lines in `shown`, and add the others to it."""
     with suppress(OSError), open(log_file, encoding="utf-8", errors="replace") as log:
         for line in log:
-            if line.startswith(_VARIABLE_WARNING) and line not in shown:
+            if line.startswith(prefix) and line not in shown:
                 shown.add(line)
                 click.echo(line, nl=False, err=True)
