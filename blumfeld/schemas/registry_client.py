@@ -127,6 +127,16 @@ class RegistryClient:
         """Return one version of a subject. With `deleted`, a soft-deleted version is found too."""
         return self._schema(self.request("GET", "subjects", subject, "versions", version, deleted=deleted or None))
 
+    def all_versions(self, subject: str) -> list[RegisteredSchema]:
+        """Return a subject's schemas from the oldest, including soft-deleted ones. A missing subject has none."""
+        try:
+            numbers = self.versions(subject, deleted=True)
+        except RegistryError as error:
+            if error.is_not_found:
+                return []
+            raise
+        return [self.version(subject, number, deleted=True) for number in sorted(numbers)]
+
     def schema(self, schema_id: int | str, subject: str | None = None) -> RegisteredSchema:
         """Return the schema with an ID or a GUID. `subject` selects the schema context in which to look up an ID."""
         if isinstance(schema_id, str):
@@ -368,6 +378,9 @@ def _tls_context(ca_file: str | None, cert_file: str | None) -> ssl.SSLContext:
     file = ca_file
     try:
         context = ssl.create_default_context(cafile=ca_file)
+        if ca_file:
+            # Python 3.13 would reject a CA from a plain `openssl req -x509`, which connections to brokers accept.
+            context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if file := cert_file:
             context.load_cert_chain(file, password="")  # without a password, OpenSSL would prompt for one
     except OSError as error:
