@@ -15,6 +15,7 @@ from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
 from blumfeld.client import connect_json, exact_json
+from blumfeld.client.typed_values import NumberText, SparseMessage
 from blumfeld.client.union_values import NamedBranch
 
 VIEWS: Final = {"": "auto-detect", "text": "text", "json": "JSON", "hex": "hex"}
@@ -203,11 +204,23 @@ class _BranchPairs(Pairs):
     __slots__ = ()
 
 
+class _SparsePairs(Pairs):
+    """The pairs of a `SparseMessage`, which is kept for filters."""
+
+    __slots__ = ("message",)
+
+    def __init__(self, message: SparseMessage) -> None:
+        super().__init__((name, to_json_value(item)) for name, item in message.items())
+        self.message = message
+
+
 def to_json_value(value: Any) -> Any:
     """Convert a decoded value to JSON-compatible types.
 
     Bytes become text if they are valid UTF-8, and a hex string otherwise.
     """
+    if isinstance(value, SparseMessage):
+        return _SparsePairs(value)
     if isinstance(value, Mapping):
         kind = _BranchPairs if isinstance(value, NamedBranch) else Pairs
         return kind((str(key), to_json_value(item)) for key, item in value.items())
@@ -220,12 +233,14 @@ def to_json_value(value: Any) -> Any:
         except UnicodeDecodeError:
             return data.hex()
     if isinstance(value, Decimal):
-        return Number(value) if isinstance(value, exact_json.LongNumber) else f"{value:f}"
+        return Number(value) if isinstance(value, exact_json.LongNumber) else NumberText(f"{value:f}")
     return value if value is None or isinstance(value, str | bool | int | float) else str(value)
 
 
 def to_searchable(value: Any) -> Any:
     """Convert the result of `to_json_value` to the dicts and numbers that a filter examines."""
+    if isinstance(value, _SparsePairs):
+        return value.message
     if isinstance(value, Pairs):
         kind = NamedBranch if isinstance(value, _BranchPairs) else dict
         return kind((name, to_searchable(item)) for name, item in value)

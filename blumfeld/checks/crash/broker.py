@@ -147,13 +147,18 @@ class Broker:
     def content_of(self, topic: str, record: Consumed | Message) -> Content:
         """Return the content of a record, decoded with its schemas if it has any."""
         parts = {f"headers.{name}": record_json.text(value) for name, value in record.headers}
+        values = {}
         for part, data in ("key", record.key), ("value", record.value):
             parts[part] = None if data is None else data.decode(errors="replace")
             with suppress(ValueError):
                 if decoded := self.serde and self.serde.decode(data, part, record.headers, as_json=True):
                     parts[part] = exact_json.dumps(decoded.value, ensure_ascii=False)
+                    values[part] = decoded.value
         data = b"\n".join(filter(None, [record.key, record.value, *(value for _, value in record.headers)]))
-        return Content.of(topic, parts, data)
+        content = Content.of(topic, parts, data)
+        for part, value in values.items():
+            content = content.with_defaults(part, value)
+        return content
 
     def _topics(self) -> dict[str, int]:
         topics = self._await(self._cluster.retry(self._cluster.metadata)).topics

@@ -38,6 +38,8 @@ class ProtobufCodec(Codec):
             raise InvalidSchemaError("The Protobuf file defines no message.")
         self._indexes = {name: indexes for indexes, name in self._names.items()}
         self._package = compiled.descriptor.package
+        self._python_printer = JsonPrinter([self._pool], as_json=False)
+        self._json_printer = JsonPrinter([self._pool], as_json=True, marks_types=True)
 
     def message_type(self, message: str) -> Any:
         """Return the descriptor of a message type, whose name may omit the package. Raises ValueError."""
@@ -59,7 +61,7 @@ class ProtobufCodec(Codec):
         """
         message = message_factory.GetMessageClass(descriptor)()
         JsonParser([self._pool, descriptor_pool.Default()]).fields(message, fields)
-        return JsonPrinter([self._pool], as_json=False).fields(message)
+        return self._python_printer.fields(message)
 
     def write_message_type(self, message: str) -> bytes:
         name = self.message_type(message).full_name
@@ -97,7 +99,7 @@ class ProtobufCodec(Codec):
             parsed.ParseFromString(payload)
             if payload and not parsed.ListFields() and len(unknown_fields.UnknownFieldSet(parsed)):
                 raise ValueError(f"the data contains none of the fields of {descriptor.full_name}")
-            return JsonPrinter([self._pool], as_json=as_json).message(parsed)
+            return (self._json_printer if as_json else self._python_printer).message(parsed)
         except RecursionError:
             raise ValueError("the value is nested too deeply") from None
         except (DecodeError, TypeError) as error:

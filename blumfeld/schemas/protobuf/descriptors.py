@@ -67,6 +67,15 @@ def has_label(field: Any, label: str) -> bool:
     return bool(field.label == LABELS[label] if found is None else found)
 
 
+def default_of(field: Any) -> Any:
+    """Return the Python value of an unset field. It is None if the field has presence and declares no default."""
+    if has_label(field, "repeated"):
+        return [] if map_value(field) is None else {}
+    if field.has_presence and not field.has_default_value:
+        return None
+    return field.enum_type.values_by_number[field.default_value].name if field.enum_type else field.default_value
+
+
 def map_value(field: Any) -> Any:
     """Return the `FieldDescriptor` of a map's values, or None if `field` is not a map."""
     message = field.message_type

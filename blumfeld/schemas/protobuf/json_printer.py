@@ -20,12 +20,14 @@ import struct
 from base64 import b64encode
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from google.protobuf import message_factory
+from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import DecodeError
 
-from blumfeld.schemas.protobuf.descriptors import has_label, map_value
+from blumfeld.client.typed_values import NumberText, SparseMessage
+from blumfeld.schemas.protobuf.descriptors import default_of, has_label, map_value
 
 ANY: Final = "google.protobuf.Any"
 DURATION: Final = "google.protobuf.Duration"
@@ -40,6 +42,7 @@ FREE_FORM_TYPES: Final = (LIST_VALUE, STRUCT, VALUE)
 MAX_DEPTH: Final = 100
 """The maximum number of messages that enclose a message. Protobuf's binary parsers have the same limit."""
 
+_LONG_TYPES: Final = (FieldDescriptor.CPPTYPE_INT64, FieldDescriptor.CPPTYPE_UINT64)
 _TIMESTAMP_SECONDS: Final = range(-62_135_596_800, 253_402_300_800)  # the years 1 to 9999
 _MAX_DURATION_S: Final = 315_576_000_000
 _MASK_PATH: Final = re.compile(r"(?>[^_,]|_[a-z])*+")
@@ -63,6 +66,20 @@ def new_packed_message(type_url: str, pools: Sequence[Any]) -> Any:
     return None
 
 
+class _Layout(NamedTuple):
+    """How a field is printed. `entry` describes the values of a map, and is None for other fields."""
+
+    name: str
+    is_extension: bool
+    is_repeated: bool
+    entry: Any
+
+
+def _layout_of(field: Any) -> _Layout:
+    name = f"[{field.full_name}]" if field.is_extension else field.name
+    return _Layout(name, field.is_extension, has_label(field, "repeated"), map_value(field))
+
+
 class JsonPrinter:
     """A converter from messages to JSON values. Its methods raise ValueError.
 
@@ -70,11 +87,16 @@ class JsonPrinter:
         pools: The descriptor pools in which the type of an `Any` is looked up.
         as_json: If False, 64-bit integers are `int` and bytes are `bytes`, except in extensions and within the JSON
             forms of well-known types.
+        marks_types: Whether the JSON form has the classes of `typed_values.py` instead of plain dicts and strings.
     """
 
-    def __init__(self, pools: Sequence[Any], *, as_json: bool) -> None:
+    def __init__(self, pools: Sequence[Any], *, as_json: bool, marks_types: bool = False) -> None:
         self._pools = pools
         self._as_json = as_json
+        self._marks_types = marks_types
+        # Reading a descriptor costs more than converting a value, so both of these are kept by descriptor.
+        self._defaults: dict[Any, dict[str, Any]] = {}
+        self._layouts: dict[Any, _Layout] = {}
         self._json: JsonPrinter = self if as_json else JsonPrinter(pools, as_json=True)
 
     def message(self, message: Any, depth: int = 0) -> Any:
@@ -102,17 +124,34 @@ class JsonPrinter:
         """Convert the fields that are set in a message."""
         fields: dict[str, Any] = {}
         for field, value in message.ListFields():
-            name, printer = (f"[{field.full_name}]", self._json) if field.is_extension else (field.name, self)
-            if not has_label(field, "repeated"):
+            if (layout := self._layouts.get(field)) is None:
+                layout = self._layouts[field] = _layout_of(field)
+            name, is_extension, is_repeated, entry = layout
+            printer = self._json if is_extension else self
+            if not is_repeated:
                 fields[name] = printer.item(field, value, depth)
-            elif (entry := map_value(field)) is None:
+            elif entry is None:
                 fields[name] = [printer.item(field, item, depth) for item in value]
             else:
                 fields[name] = {_key(field, key): printer.item(entry, value[key], depth) for key in value}
-        return fields
+        return self._sparse(fields, message.DESCRIPTOR) if self._marks_types else fields
+
+    def _sparse(self, fields: dict[str, Any], descriptor: Any) -> SparseMessage:
+        if descriptor not in self._defaults:
+            implicit = (field for field in descriptor.fields if not field.has_presence)
+            self._defaults[descriptor] = {field.name: self._default(field) for field in implicit}
+        sparse = SparseMessage(fields)
+        sparse.defaults = self._defaults[descriptor]
+        return sparse
+
+    def _default(self, field: Any) -> Any:
+        value = default_of(field)
+        return self.item(field, value, 0) if isinstance(value, int | bytes) else value
 
     def item(self, field: Any, value: Any, depth: int) -> Any:
         """Convert the value of a singular field, or one item of a repeated field."""
+        if isinstance(value, str):
+            return value
         if field.message_type is not None:
             return self.message(value, depth + 1)
         if (enum := field.enum_type) is not None:
@@ -126,7 +165,9 @@ class JsonPrinter:
             if not math.isfinite(value):
                 return json.dumps(value)
             return _shortest_float32(value) if field.type == field.TYPE_FLOAT else value
-        return str(value) if self._as_json and field.cpp_type in (field.CPPTYPE_INT64, field.CPPTYPE_UINT64) else value
+        if self._as_json and field.cpp_type in _LONG_TYPES:
+            return NumberText(value) if self._marks_types else str(value)
+        return value
 
     def unpack(self, message: Any, depth: int) -> dict[str, Any] | None:
         """Convert the message in an `Any`, or return None if its type is unknown or its bytes do not match."""
@@ -136,10 +177,10 @@ class JsonPrinter:
                 packed.ParseFromString(message.value)
                 if packed.IsInitialized():
                     value = self.message(packed, depth + 1)
-                    return {
-                        "@type": message.type_url,
-                        **({"value": value} if has_own_form(packed.DESCRIPTOR) else value),
-                    }
+                    if has_own_form(packed.DESCRIPTOR):
+                        return {"@type": message.type_url, "value": value}
+                    fields = {"@type": message.type_url, **value}
+                    return self._sparse(fields, packed.DESCRIPTOR) if self._marks_types else fields
         return None
 
 

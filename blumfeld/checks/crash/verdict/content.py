@@ -5,13 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from decimal import Decimal
 from functools import cached_property, lru_cache
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from blumfeld.client import exact_json
+from blumfeld.client.typed_values import SparseMessage
 
 PROBE: Final = "(probe)"
 """The place of the lines that the probe prints. It is not a valid topic name."""
@@ -46,6 +47,7 @@ class Content:
         data: The bytes of the key, the value and the headers.
         references: The parents of a table's row, as they were when the row was read.
         serials: The paths of a row's columns whose sequences the service has drawn numbers from.
+        omitted: The paths of the Protobuf fields that have their default, which the record does not store.
     """
 
     place: str
@@ -54,6 +56,7 @@ class Content:
     data: bytes = field(default=b"", repr=False)
     references: list[Reference] = field(default_factory=list, repr=False, compare=False)
     serials: frozenset[str] = field(default=frozenset(), repr=False, compare=False)
+    omitted: frozenset[str] = field(default=frozenset(), repr=False, compare=False)
 
     @classmethod
     def of(cls, place: str, parts: Mapping[str, str | None], data: bytes = b"") -> Content:
@@ -62,6 +65,19 @@ class Content:
         key, value = parts.get("key"), parts["value"]
         text = ("" if key is None else f"key {key}, ") + ("null" if value is None else value)
         return cls(place, dict(islice(fields, MAX_FIELDS)), text, data)
+
+    def with_defaults(self, part: str, decoded: Any) -> Content:
+        """Add the fields that the decoded key or value omits, provided that all of them fit into `MAX_FIELDS`."""
+        defaults = dict(islice(_defaults(part, decoded), MAX_FIELDS + 1))
+        messages = {path.rpartition(".")[0] for path in defaults}  # one that stores nothing was a field, `{}`
+        fields = {path: value for path, value in self.fields.items() if path not in messages} | defaults
+        if len(fields) > MAX_FIELDS:
+            return self
+        return replace(self, fields=fields, omitted=self.omitted.union(defaults))
+
+    def is_empty(self, path: str) -> bool:
+        """Return whether a field stores no value."""
+        return path in self.omitted or self.fields.get(path, "") in EMPTY
 
     @cached_property
     def phrases(self) -> frozenset[str]:
@@ -132,6 +148,17 @@ def _leaves(path: str, value: Any) -> Iterator[tuple[str, str]]:
             yield from _leaves(f"{path}.{name}", item)
     else:
         yield path, value if isinstance(value, str) else exact_json.dumps(value)
+
+
+def _defaults(path: str, value: Any) -> Iterator[tuple[str, str]]:
+    """Yield the path and the default of each field that a Protobuf message omits, at any depth."""
+    if isinstance(value, SparseMessage):
+        for omitted, default in value.defaults.items():
+            if omitted not in value:
+                yield from _leaves(f"{path}.{omitted}", default)
+    if isinstance(value, dict | list):
+        for name, item in value.items() if isinstance(value, dict) else enumerate(value):
+            yield from _defaults(f"{path}.{name}", item)
 
 
 @lru_cache(maxsize=20_000)

@@ -145,8 +145,10 @@ class DeadLetters:
         cell, expectation, history = difference.cell, self._evidence.expectation, self._evidence.history
         usual = [*difference.clean, *(history.versions(cell) if history else ())]
         usual += (expectation.inputs[index] for index in expectation.ownership.mentioned(content))
-        known = words(value for effect in usual for value in effect.fields.values())
-        return words(expectation.compared(cell, content).values()) - known
+        # A service does not choose the words of a Protobuf default, such as ERROR_UNSPECIFIED.
+        known = words(value for effect in usual for path, value in effect.fields.items() if path not in effect.omitted)
+        compared = expectation.compared(cell, content)
+        return words(value for path, value in compared.items() if path not in content.omitted) - known
 
 
 def _is_apart(difference: Difference) -> bool:

@@ -1,4 +1,8 @@
-"""Classify the fields of one stream of effects, from the values that they have in the clean runs."""
+"""Classify the fields of one stream of effects, from the values that they have in the clean runs.
+
+A Protobuf default is compared like any other value. It says nothing about how a field is generated, so it is left out
+when the field is classified, and it counts as empty if the field is masked.
+"""
 
 from __future__ import annotations
 
@@ -50,13 +54,17 @@ class Fields:
         for position, effects in enumerate(runs):
             for content, owner in effects:
                 for path, value in content.fields.items():
-                    columns[path][position].append((owner, value))
-        self._known = set(columns)
+                    if path not in content.omitted:
+                        columns[path][position].append((owner, value))
+        path_counts = [Counter(path for effect in effects for path in effect.content.fields) for effects in runs]
+        self._omitted_by_chance = _omitted_by_chance(runs)
+        self._known = set(columns) | (path_counts[0].keys() - self._omitted_by_chance)
         self._serials = {path for effects in runs for effect in effects for path in effect.content.serials}
-        self._has_varying_paths = any(len(set(map(len, values))) > 1 for values in columns.values())
+        self._has_varying_paths = any(counts != path_counts[0] for counts in path_counts)
         for path, values in columns.items():
             if not is_selected(path, ignored):
                 self._classify(path, values, now_s)
+        self._always_set -= self._omitted_by_chance
         # Random bytes break into other words each time, so the position of a word means nothing.
         is_binary = any("\ufffd" in effect.content.text for effects in runs for effect in effects)
         self._is_opaque = is_binary and any(path.startswith("value") for path in self.masked)
@@ -69,6 +77,8 @@ class Fields:
         fields = {}
         for path, value in content.fields.items():
             if is_selected(path, self.ignored) or (self._is_opaque and path.startswith("value")):
+                continue
+            if path in content.omitted and (path in self.masked or path in self._omitted_by_chance):
                 continue
             if (path, value) in self._stable:
                 fields[path] = value
@@ -128,6 +138,12 @@ class Fields:
     def _is_from_input(self, owner: Owner | None, value: str) -> bool:
         inputs = self._inputs if owner is None else [self._inputs[index] for index in owner.inputs]
         return any(value.lower() in content.phrases for content in inputs)
+
+
+def _omitted_by_chance(runs: Sequence[Sequence[Effect]]) -> set[str]:
+    """Return the paths that have their default for other inputs in each run, such as a duration that is often 0."""
+    counts = [Counter((path, owner) for content, owner in effects for path in content.omitted) for effects in runs]
+    return {path for count in counts for (path, _), _ in count.items() ^ counts[0].items()}
 
 
 def is_selected(path: str, names: Iterable[str]) -> bool:

@@ -59,7 +59,7 @@ from decimal import Decimal
 from functools import cached_property
 from typing import Final, Literal, NamedTuple
 
-from blumfeld.checks.crash.verdict.content import EMPTY, Content, has_rows, number, place_name
+from blumfeld.checks.crash.verdict.content import Content, has_rows, number, place_name
 from blumfeld.checks.crash.verdict.dead_letters import DeadLetters
 from blumfeld.checks.crash.verdict.expectation import Cell, Difference, Expectation
 from blumfeld.checks.crash.verdict.history import RESTART_SHARES, TOLERANCE, History, Step, TooManySums, find_factors
@@ -146,8 +146,11 @@ def _is_stored(cell: Cell) -> bool:
 
 
 def _alike(changes: Sequence[Change], change: Change, path: str) -> list[Change]:
-    """Return the changes that give a field of a change's stream the same value."""
-    return [c for c in changes if c.cell.stream == change.cell.stream and c.values(path) == change.values(path)]
+    """Return the changes that give a field of a change's stream the same value, or any if it stored none."""
+    in_stream = (other for other in changes if other.cell.stream == change.cell.stream)
+    if path in change.clean.omitted:
+        return [other for other in in_stream if path in other.paths]
+    return [other for other in in_stream if other.values(path) == change.values(path)]
 
 
 class ValueJudge:
@@ -232,7 +235,7 @@ class ValueJudge:
 
     def _names_instance(self, change: Change, path: str) -> bool:
         """Return whether a field has another value with a second instance, but not after a restart of the first."""
-        is_own = change.values(path)[1] not in EMPTY and not _alike(self._restart_changes, change, path)
+        is_own = not change.actual.is_empty(path) and not _alike(self._restart_changes, change, path)
         is_left = self._is_unfinished(change) or self._may_be_abandoned(change, path)
         return "second-instance" in self._record.faults and is_own and not is_left
 
@@ -382,7 +385,7 @@ class ValueJudge:
         last = self._expectation.inputs_of(change.cell)[-1]
         stop = next((snapshot for snapshot in self._record.snapshots if last in snapshot.fed), None)
         rows = self._expectation.cells(stop.effects).get(change.cell, ()) if stop else ()
-        is_gap = all(self._is_constant(change, path) or change.values(path)[1] in EMPTY for path in change.paths)
+        is_gap = all(self._is_constant(change, path) or change.actual.is_empty(path) for path in change.paths)
         return is_gap and any(not self._expectation.changes(change.cell, row, change.actual) for row in rows)
 
     def _if_repeatable(self, change: Change, result: Result) -> Outcome:
@@ -404,6 +407,7 @@ class ValueJudge:
         """Return whether another run shows a change too. A rare random value of a constant must not count."""
         return change.cell.stream == other.cell.stream and any(
             not self._is_constant(change, path)
+            or path in change.clean.omitted
             or (change.cell, change.values(path)) == (other.cell, other.values(path))
             for path in change.paths & other.paths
         )

@@ -2,14 +2,17 @@
 
 Protobuf does not store default values. The pattern and the decoded message are therefore both completed with every
 field: an unset field is None if it tracks presence and declares no default, and has its default value otherwise.
+
+Without `decode=True`, a predicate for the whole message receives the stored fields, and can look up the others.
 """
 
 from __future__ import annotations
 
+from collections.abc import Container
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.schemas.protobuf.descriptors import has_label, map_value
+from blumfeld.schemas.protobuf.descriptors import default_of, has_label, map_value
 from blumfeld.schemas.protobuf.json_printer import ANY, FREE_FORM_TYPES, TEXT_TYPES, has_own_form
 from blumfeld.testing.helpers.matching.differences import show
 from blumfeld.testing.helpers.matching.forms import WithDefaults
@@ -35,6 +38,37 @@ _WRAPPED_LONGS: Final = ("google.protobuf.Int64Value", "google.protobuf.UInt64Va
 _ANY_LABELS: Final = (ANYTHING.label, "AnyThing", "AnyThing()")
 
 
+class StoredFields(dict[str, Any]):
+    """The fields that a message stores. Unlike in a plain dict, `message[name]` gives an omitted field's default.
+
+    Args:
+        fields: The stored fields. Code that copies a dict, such as `dataclasses.asdict`, passes only these.
+        defaults: The defaults of the omitted fields.
+        watched: The omitted numbers, booleans and enums. For other fields, None usually means the same as empty.
+        missed: Receives the name and the default of each watched field for which `get` has given None.
+    """
+
+    def __init__(
+        self,
+        fields: Any = (),
+        defaults: dict[str, Any] | None = None,
+        watched: Container[str] = (),
+        missed: dict[str, Any] | None = None,
+    ) -> None:
+        super().__init__(fields)
+        self._defaults = defaults or {}
+        self._watched = watched
+        self._missed = {} if missed is None else missed
+
+    def __missing__(self, name: str) -> Any:
+        return self._defaults[name]
+
+    def get(self, name: str, /, *fallback: Any) -> Any:
+        if not fallback and name in self._watched and name not in self:
+            self._missed[name] = self._defaults[name]
+        return super().get(name, *fallback)
+
+
 def complete(codec: ProtobufCodec, descriptor: Any, value: Any) -> Any:
     """Add the unset fields to a decoded message, at any depth."""
     if packed := _packed_type(codec, descriptor, value):
@@ -47,7 +81,7 @@ def complete(codec: ProtobufCodec, descriptor: Any, value: Any) -> Any:
     for field in descriptor.fields:
         item = value.get(field.name)
         if item is None:
-            completed[field.name] = _default(field)
+            completed[field.name] = default_of(field)
         elif (entry := map_value(field)) is not None:
             completed[field.name] = {key: _complete_item(codec, entry, each) for key, each in item.items()}
         elif has_label(field, "repeated"):
@@ -61,6 +95,31 @@ def _complete_item(codec: ProtobufCodec, field: Any, value: Any) -> Any:
     if field.message_type is not None:
         return complete(codec, field.message_type, value)
     return float(value) if field.type in (field.TYPE_FLOAT, field.TYPE_DOUBLE) else value  # NaN is decoded as text
+
+
+def for_predicate(codec: ProtobufCodec, descriptor: Any, value: Any, missed: dict[str, Any]) -> Any:
+    """Convert each message that omits a default to `StoredFields`, at any depth. They all report to `missed`."""
+    if descriptor is None:  # the field is no message
+        return value
+    descriptor = _packed_type(codec, descriptor, value) or descriptor
+    if has_own_form(descriptor) and not _is_raw(descriptor, value):
+        return value
+    convert = partial(for_predicate, codec, missed=missed)
+    fields, defaults, watched = dict(value), {}, set()
+    for field in descriptor.fields:
+        name = field.name
+        if name not in value:
+            if (default := default_of(field)) is not None:
+                defaults[name] = default
+                if not has_label(field, "repeated") and field.cpp_type != field.CPPTYPE_STRING:
+                    watched.add(name)
+        elif (entry := map_value(field)) is not None:
+            fields[name] = {key: convert(entry.message_type, each) for key, each in value[name].items()}
+        elif has_label(field, "repeated"):
+            fields[name] = [convert(field.message_type, each) for each in value[name]]
+        else:
+            fields[name] = convert(field.message_type, value[name])
+    return StoredFields(fields, defaults, watched, missed) if defaults else fields
 
 
 def adapt(codec: ProtobufCodec, descriptor: Any, pattern: Any, path: str) -> Any:
@@ -92,13 +151,13 @@ def adapt(codec: ProtobufCodec, descriptor: Any, pattern: Any, path: str) -> Any
     for field in () if isinstance(pattern, SomeFields) else descriptor.fields:
         if field.name not in adapted and has_label(field, "required"):
             raise missing_field(path, field.name, descriptor.full_name)
-        adapted.setdefault(field.name, Default(_default(field)))
+        adapted.setdefault(field.name, Default(default_of(field)))
     return adapted
 
 
 def _adapt_field(codec: ProtobufCodec, field: Any, pattern: Any, path: str) -> Any:
     if pattern is None:
-        return _default(field)
+        return default_of(field)
     if isinstance(pattern, Check):
         oneof = field.containing_oneof  # an optional field of proto3 has a synthetic one
         if pattern.label in _ANY_LABELS and oneof is not None and oneof.name.lstrip("X_") != field.name.lstrip("X_"):
@@ -139,7 +198,7 @@ def _adapt_item(codec: ProtobufCodec, field: Any, pattern: Any, path: str) -> An
     except ValueError as error:
         raise Misfit(path, f"the schema does not allow {show(pattern)}: {error}") from None
     if field.name not in stored:
-        return _default(field)
+        return default_of(field)
     return _complete_item(codec, field, stored[field.name][0] if is_repeated else stored[field.name])
 
 
@@ -162,11 +221,3 @@ def _is_raw(descriptor: Any, value: Any) -> bool:
 
 def _is_loose(pattern: dict[str, Any]) -> bool:
     return isinstance(pattern, SomeFields) or any(isinstance(item, Check) for item in pattern.values())
-
-
-def _default(field: Any) -> Any:
-    if has_label(field, "repeated"):
-        return [] if map_value(field) is None else {}
-    if field.has_presence and not field.has_default_value:
-        return None
-    return field.enum_type.values_by_number[field.default_value].name if field.enum_type else field.default_value

@@ -25,6 +25,7 @@ from blumfeld.testing.helpers.matching.differences import (
     show,
     size,
 )
+from blumfeld.testing.helpers.matching.encodings import Encodings
 from blumfeld.testing.helpers.matching.near_misses import Relaxation
 from blumfeld.testing.helpers.matching.patterns import (
     ANYTHING,
@@ -139,6 +140,16 @@ class Matcher:
             yield from part.mistakes_in_matches(topic, records)
 
     def near_miss(self, records: Sequence[Consumed]) -> str:
+        """Explain how a negative assertion may have missed its record, or return an empty string."""
+        return (
+            self._value.missed_default()
+            or self._key.missed_default()
+            or self._relaxed_match(records)
+            or self._value.other_encoding(records)
+            or self._key.other_encoding(records)
+        )
+
+    def _relaxed_match(self, records: Sequence[Consumed]) -> str:
         """Describe the first record that matches the relaxed patterns, or return an empty string."""
         relaxation = Relaxation()
         relaxed = copy.copy(self)
@@ -186,6 +197,7 @@ class _Part:
         self._message = expected if values.message_name(expected) else None
         self._is_raw = self.pattern is ANYTHING or isinstance(self.pattern, bytes | None)
         self._adapted: dict[tuple[int | str, str], Any] = {}
+        self._missed_defaults: dict[str, Any] = {}
         if isinstance(self.pattern, int | float) and serde is None and not decodes:
             arguments.data(name, expected)  # raises TypeError, because a number has many encodings
 
@@ -273,7 +285,7 @@ class _Part:
         __tracebackhide__ = True
         actual, codec = data.value, cast("Any", data.loaded.codec)
         if self.is_predicate and not self.decodes:
-            return check(self.pattern, actual, self.name)
+            return check(self.pattern, self._for_predicate(data), self.name)
         if codec.schema_type == "AVRO" and not self.is_predicate:
             actual = codec.decode_with_branches(data.payload, "always")
         if codec.schema_type == "PROTOBUF":
@@ -289,6 +301,14 @@ class _Part:
             return compare(adapted, actual, self.name, mode)
         reason = str(adapted).removeprefix(f"{adapted.path}: ")
         return [Difference(adapted.path, f"{reason} ({data.loaded.title})", weight=size(self.pattern))]
+
+    def _for_predicate(self, data: SchemaData) -> Any:
+        codec = cast("Any", data.loaded.codec)
+        if codec.schema_type != "PROTOBUF":
+            return data.value
+        from blumfeld.testing.helpers.matching import protobuf  # needs the optional library
+
+        return protobuf.for_predicate(codec, codec.message_type(data.message), data.value, self._missed_defaults)
 
     def _forms(self) -> list[Any]:
         """Return the pattern and, if it is JSON text, the pattern of the parsed text."""
@@ -342,6 +362,29 @@ class _Part:
             return ""
         lines = [f"{title}: {reason}" for title, reason in list(reasons.items())[:MAX_SHOWN_SCHEMAS]]
         return "\n  ".join([f"the expected {self.name} fits none of the topic's schemas:", *lines])
+
+    def missed_default(self) -> str:
+        """Describe the first Protobuf default that the predicate has read as None, or return an empty string."""
+        if not self._missed_defaults:
+            return ""
+        name, default = next(iter(self._missed_defaults.items()))
+        return (
+            f'get("{name}") gave None in the predicate for the {self.name}, although the field is {default!r}, '
+            f'a default that Protobuf does not store; use ["{name}"], or pass a second argument to get'
+        )
+
+    def other_encoding(self, records: Sequence[Consumed]) -> str:
+        """Explain that no record has the encoding that the pattern expects, or return an empty string."""
+        if self.pattern is ANYTHING or not (encodings := Encodings(self.name, records, self._serde)):
+            return ""
+        if isinstance(self.pattern, bytes):
+            return encodings.against_bytes(self.pattern)
+        if self._message is not None:
+            return encodings.against_message(self._message)
+        if isinstance(self.pattern, str):
+            return encodings.against_text(self.pattern)
+        skips_other_data = self.is_predicate and self.decodes and self.name == "value"
+        return encodings.against_structure() if skips_other_data or _is_structure(self.pattern) else ""
 
     def as_partial(self) -> _Part:
         """Return this part as it is with `partial=True`, unless it expects an empty object, which any would match."""
@@ -438,6 +481,13 @@ class _Part:
         except RegistryError:
             if used:  # otherwise no record has a schema, so the registry cannot change the result
                 raise
+
+
+def _is_structure(pattern: Any) -> bool:
+    """Return whether only an object or an array can match a pattern."""
+    if isinstance(pattern, Check):
+        return pattern.operator in ("any", "json") and all(map(_is_structure, pattern.parts))
+    return isinstance(pattern, dict | list | OneOf)
 
 
 def _with_message_types(schemas: Iterable[LoadedSchema]) -> Iterator[tuple[LoadedSchema, str]]:

@@ -1,0 +1,174 @@
+"""Tests how predicates see Protobuf defaults, and the notes about encoded records that a negative assertion misses."""
+
+import copy
+import pickle
+
+import pytest
+import yaml
+from dirty_equals import IsOneOf
+from google.protobuf.api_pb2 import Method
+
+from blumfeld.testing.helpers import notices
+from tests.helpers.protobuf_defaults import ORDER, PROTO2, PROTO3
+from tests.helpers.simulated_kafka import simulated_kafka
+
+PLAIN_PROTOBUF = Method(name="o-1").SerializeToString()
+
+
+@pytest.fixture(scope="module")
+def client():
+    with simulated_kafka(registry=True) as kafka:
+        yield kafka
+
+
+@pytest.fixture
+def notes(monkeypatch):
+    found = []
+    monkeypatch.setattr(notices, "test_note_takers", [found.append])
+    return found
+
+
+def topic_with(client, schema, value):
+    topic = client.topic()
+    for part in ("key", "value"):
+        client.registry.register(f"{topic}-{part}", schema)
+    client.produce(topic, value, key=value)
+    return topic
+
+
+def argument_of_predicate(client, topic):
+    seen = []
+    client.assert_produced(topic, lambda value: seen.append(value) is None)
+    return seen[0]
+
+
+def assert_note(notes, expected):
+    assert len(notes) == bool(expected), notes
+    assert expected in "".join(notes)
+
+
+@pytest.fixture(scope="module")
+def orders(client):
+    return topic_with(client, PROTO3, ORDER)
+
+
+def test_a_predicate_can_look_up_defaults(client, orders):
+    order = argument_of_predicate(client, orders)
+    defaults = {"paid": False, "stock": 0, "cents": 0, "kg": 0.0, "state": "PENDING", "error": "", "blob": b""}
+    for name, default in (defaults | {"codes": [], "counts": {}}).items():
+        assert repr(order[name]) == repr(default)
+        assert order.get(name) is None
+        assert order.get(name, 7) == 7
+        assert name not in order
+    for line in (order["first"], order["lines"][1], order["by_sku"]["tea"], order["extra"]):
+        assert line["cups"] == 0
+    assert order == ORDER
+
+
+@pytest.mark.parametrize("name", ["tip", "card", "last", "at", "limit", "inStock", "typo"])
+def test_other_names_have_no_default(client, orders, name):
+    order = argument_of_predicate(client, orders)
+    with pytest.raises(KeyError, match=name):
+        order[name]
+
+
+def test_a_predicate_sees_the_declared_default_of_proto2(client):
+    assert argument_of_predicate(client, topic_with(client, PROTO2, {"id": 1}))["tries"] == 5
+
+
+def test_arguments_share_no_list(client, orders):
+    argument_of_predicate(client, orders)["codes"].append(1)
+    assert argument_of_predicate(client, orders)["codes"] == []
+
+
+def test_an_argument_can_be_copied(client, orders):
+    order = argument_of_predicate(client, orders)
+    assert copy.deepcopy(order)["cents"] == 0
+    assert pickle.loads(pickle.dumps(order)) == ORDER
+
+
+def test_returned_records_are_plain_data(client, orders):
+    (record,) = client.assert_produced(orders, lambda order: order["cents"] == 0, decode=True)
+    assert yaml.safe_load(yaml.safe_dump(record.value)) == ORDER
+
+
+@pytest.mark.parametrize("part", ["key", "value"])
+@pytest.mark.parametrize(
+    ("predicate", "note"),
+    [
+        (lambda order: order.get("cents") == 0, 'get("cents") gave None'),
+        (lambda order: order.get("paid") is False, "the field is False"),
+        (lambda order: order.get("state") == "PENDING", "the field is 'PENDING'"),
+        (lambda order: order["lines"][1].get("cups") == 0, 'use ["cups"]'),
+        (lambda order: order.get("cents", None) == 0, ""),
+        (lambda order: order["cents"] == 1, ""),
+        (lambda order: any(map(order.get, ["error", "blob", "codes", "counts", "tip", "cash", "card", "typo"])), ""),
+    ],
+)
+def test_a_default_that_get_has_missed_is_noted(client, orders, notes, part, predicate, note):
+    client.assert_not_produced(orders, **{part: predicate}, timeout=0)
+    assert_note(notes, note)
+
+
+def test_a_positive_assertion_gets_no_note(client, orders, notes):
+    client.assert_produced(orders, lambda order: order.get("cents") is None)
+    assert notes == []
+
+
+def test_the_note_costs_no_call_of_the_predicate(client, orders, notes):
+    noted, silent = [], []
+    client.assert_not_produced(orders, lambda order: noted.append(order.get("cents")), timeout=0)
+    client.assert_not_produced(orders, lambda order: silent.append(order["cents"]), timeout=0)
+    assert len(noted) == len(silent)
+
+
+@pytest.mark.parametrize(
+    ("written", "unwanted", "note"),
+    [
+        ([PLAIN_PROTOBUF, None], {"name": "o-1"}, "no value is JSON"),
+        ([PLAIN_PROTOBUF], IsOneOf({"name": "o-1"}), "no value is JSON"),
+        ([PLAIN_PROTOBUF], lambda value: value["name"], "no value is JSON"),
+        ([PLAIN_PROTOBUF], "o-1", "every value is binary"),
+        ([b'{"name": "o-1"}'], PLAIN_PROTOBUF, "every value is text"),
+        ([b"o-1"], Method(name="o-1"), "no value is Protobuf"),
+        ([PLAIN_PROTOBUF], Method(name="o-2"), ""),
+        ([b'{"name": "o-1"}'], Method(name="o-2"), ""),
+        ([PLAIN_PROTOBUF], Method(name="o-2").SerializeToString(), ""),
+        ([PLAIN_PROTOBUF, b'{"name": "o-2"}'], {"name": "o-1"}, ""),
+        ([PLAIN_PROTOBUF], None, ""),
+        ([PLAIN_PROTOBUF], b"", ""),
+        ([(10**12).to_bytes(8)], (5).to_bytes(8), ""),
+        ([(5).to_bytes(8)], (10**12).to_bytes(8), ""),
+        ([b"tea"], "coffee", ""),
+        ([None], {"name": "o-1"}, ""),
+        ([], {"name": "o-1"}, ""),
+    ],
+)
+def test_an_encoding_that_no_plain_record_has_is_noted(client, notes, written, unwanted, note):
+    topic = client.topic()
+    for value in written:
+        client.produce(topic, value, key="k")
+    client.assert_not_produced(topic, unwanted, decode=True, timeout=0)
+    assert_note(notes, note)
+
+
+@pytest.mark.parametrize(
+    ("place_of_id", "unwanted", "note"),
+    [
+        ("prefix", b"ana", "the keys are encoded with a schema"),
+        ("prefix", b"\x06ana", "the keys are encoded with a schema"),
+        ("prefix", b"ID\x06ben", ""),
+        ("header", b"ana", "the keys are encoded with a schema"),
+        ("header", b"ID\x06ana", "start with a schema ID, and no key does"),
+        ("header", b"\x06ben", ""),
+    ],
+)
+def test_bytes_that_no_encoded_key_can_equal_are_noted(client, notes, place_of_id, unwanted, note):
+    topic = client.topic()
+    prefix = client.registry.register(f"{topic}-key", '"string"').to_bytes(5)
+    if place_of_id == "prefix":
+        client.produce(topic, None, key="ana")
+    else:
+        client.produce(topic, None, key=b"\x06ana", headers={"__key_schema_id": prefix})
+    client.assert_not_produced(topic, None, key=unwanted.replace(b"ID", prefix), timeout=0)
+    assert_note(notes, note)
