@@ -1,0 +1,9 @@
+"""Records of the `_schemas` topic, as a seed file has them."""
+
+import json
+
+
+def stored_schema(subject, schema_id, text):
+    key = {"keytype": "SCHEMA", "subject": subject, "version": 1, "magic": 1}
+    value = {"subject": subject, "version": 1, "id": schema_id, "schema": text, "deleted": False}
+    return {"key": json.dumps(key), "value": json.dumps(value)}
