@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import io
 import json
 import os
 import shlex
@@ -118,9 +120,55 @@ def test_a_signal_waits_until_an_opened_file_is_whole(run, interrupt, monkeypatc
     assert files == {"file": [ACL]}
 
 
+@pytest.fixture
+def full_disk(monkeypatch):
+    """A disk on which no write can pass a file's 30th byte. Clear the returned list to fail all later writes."""
+    later_limits = [30]
+    limit = 30
+
+    class File(io.FileIO):
+        def write(self, data):
+            nonlocal limit
+            if super().write(data[: max(limit - self.tell(), 0)]) < len(data):
+                limit = sum(later_limits)
+                raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr(clone, "open", File, raising=False)
+    return later_limits
+
+
+@pytest.mark.parametrize("size", [20, 40, 400])
+def test_a_full_disk_keeps_the_older_file(run, full_disk, size):
+    older = '{"acls": ["older"]}'.ljust(size)
+    Path("file").write_text(older)
+    result, _ = run("source.invalid:1 --save file")
+    assert result.exit_code == 1
+    assert "file: No space left on device. The file is unchanged." in result.stderr
+    assert Path("file").read_text() == older
+
+
+def test_a_full_disk_leaves_no_new_file(run, full_disk):
+    result, files = run("source.invalid:1 --save file")
+    assert result.exit_code == 1
+    assert files == {}
+
+
+def test_a_file_that_cannot_be_restored_is_reported(run, full_disk):
+    Path("file").write_text("older" * 100)
+    full_disk.clear()
+    assert "The file is damaged" in CliRunner().invoke(clone.command, "source.invalid:1 --save file").stderr
+
+
+@pytest.mark.parametrize("size", [0, 1, 400])
+def test_a_saved_copy_replaces_a_file_of_any_size(run, size):
+    Path("file").write_text("x" * size)
+    assert run("source.invalid:1 --save file")[1] == {"file": [ACL]}
+
+
 @pytest.mark.skipif(sys.platform == "win32", reason="needs links and modes")
 def test_a_saved_file_keeps_its_links_and_its_mode(run):
     Path("file").touch(0o600)
+    Path("file").write_text("older")
     os.link("file", "hard")
     os.symlink("file", "soft")
     _, files = run("source.invalid:1 --save soft")

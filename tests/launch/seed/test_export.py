@@ -70,7 +70,23 @@ def test_partitions_share_a_fetch_and_topics_share_their_offset_lookups():
         seed_numbers(kafka, names, lengths)
         counts = count_requests(kafka._cluster)
         assert exported_values(kafka, 2) == {name: [(0, 18), (0, 19), (2, 0), (3, 1), (3, 2)] for name in names}
-        assert (counts["Fetch"], counts["ListOffsets"], counts["Metadata"]) == (21, 2 * 2, 1 + 2 + 21)
+        assert (counts["Fetch"], counts["ListOffsets"], counts["Metadata"]) == (21, 2 * 3, 1 + 2 + 21)
+
+
+@pytest.mark.parametrize("shares_lookups", [True, False])
+def test_only_an_open_transaction_causes_a_warning(monkeypatch, capsys, shares_lookups):
+    if not shares_lookups:
+        monkeypatch.setattr(export, "by_leader", lambda _: {})
+    with simulated_kafka() as kafka:
+        seed_numbers(kafka, "abc", [1, 2])
+        with kafka.transaction() as transaction:
+            transaction.produce("a", "7", partition=1)
+            transaction.produce("c", "7", partition=0)
+            exported_values(kafka, 5)
+            assert "a transaction is open in a-1 at offset 2, c-0 at offset 1. " in capsys.readouterr().err
+            transaction.abort()
+        exported_values(kafka, 5)
+        assert capsys.readouterr().err == ""
 
 
 def test_each_broker_is_asked_only_for_the_partitions_that_it_leads():

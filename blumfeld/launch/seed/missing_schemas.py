@@ -1,0 +1,63 @@
+"""Add the source's schemas to a clone, or warn that its encoded records lack them.
+
+Invariant: a `_schemas` that the user has not named never makes a clone fail.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from blumfeld.client.admin.gap_list import first_names
+from blumfeld.client.errors import ClientError, NodeConnectionError, is_denied
+from blumfeld.env.printable import warn
+from blumfeld.launch.seed.copied_schemas import replay_schemas, schema_uses
+from blumfeld.launch.seed.export import export_schemas
+from blumfeld.registry import SCHEMAS_TOPIC
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from blumfeld.client.cluster import ClusterClient
+    from blumfeld.launch.seed.copied_schemas import SchemaUse
+    from blumfeld.launch.seed.seed_file import Seed
+
+
+async def add_or_report_schemas(cluster: ClusterClient, seed: Seed, advice: str, *, adds: bool) -> None:
+    """Warn of the seed's records whose schemas it lacks. With `adds`, first add the cluster's `_schemas` to the seed.
+
+    `advice` says how to copy the schemas. It is printed only if the user can read them in the cluster.
+    """
+    if not adds and not seed.uses_schemas:
+        return
+    named = next((topic for topic in seed.topics if topic.name == SCHEMAS_TOPIC), None)
+    try:
+        schemas = named or await export_schemas(cluster)
+    except (ClientError, NodeConnectionError) as error:
+        cause = f"The user may not read the topic {SCHEMAS_TOPIC}" if is_denied(error) else f"Cannot read them: {error}"
+        explanation = f"{cause.removesuffix('.')}. Use the source's registry."
+        if not _report(seed, lambda _: True, explanation) and adds:
+            warn(f"no schemas were copied. {explanation}")
+        return
+    known = replay_schemas(schemas.records) if schemas else {}
+    if named is None and schemas is not None and schemas.records:
+        if adds:
+            seed.topics.append(schemas)
+        else:
+            _report(seed, lambda use: use.schema_id in known, advice)
+    cause = f"The source's {SCHEMAS_TOPIC} lacks their IDs" if schemas else f"The source has no topic {SCHEMAS_TOPIC}"
+    _report(
+        seed,
+        lambda use: use.schema_id not in known and not use.may_be_integer,
+        f"{cause}. If they have schemas, use the registry of their producers.",
+    )
+
+
+def _report(seed: Seed, is_affected: Callable[[SchemaUse], bool], explanation: str) -> bool:
+    """Warn of the topics that have an affected key or value, and return whether there are any."""
+    names = [topic.name for topic in seed.topics if any(map(is_affected, schema_uses(topic.records)))]
+    if names:
+        warn(
+            f"records of {first_names(names)} seem to have schema IDs, but their schemas were not copied, so another "
+            f"registry can decode them wrongly. {explanation}"
+        )
+    return bool(names)
