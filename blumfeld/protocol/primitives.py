@@ -9,7 +9,7 @@ Invariants:
 
 from __future__ import annotations
 
-from base64 import urlsafe_b64decode, urlsafe_b64encode
+from base64 import b64decode, urlsafe_b64encode
 from typing import Final, TypeAlias
 
 from blumfeld.protocol.errors import ProtocolError
@@ -56,7 +56,7 @@ def uuid_from_text(text: str) -> Uuid:
     if len(text) != 22:
         raise ValueError(f"not a UUID in base64: {text!r} has {len(text)} characters instead of 22")
     try:
-        uuid = urlsafe_b64decode(text + "==")
+        uuid = b64decode(text.replace("-", "+").replace("_", "/") + "==")  # `urlsafe_b64decode` warns of + and /
     except ValueError as error:
         raise ValueError(f"not a UUID in base64: {text!r}") from error
     if len(uuid) != 16 or uuid_to_text(uuid) != text:

@@ -80,7 +80,8 @@ def test_any_uuid_round_trips(uuid: bytes) -> None:
 
 
 @pytest.mark.parametrize(
-    "text", ["", "AAECAwQFBgcICQoLDA0OD", "AAECAwQFBgcICQoLDA0ODw=", "AAECAwQFBgcICQoLDA0OD!", "é" * 22]
+    "text",
+    ["", "AAECAwQFBgcICQoLDA0OD", "AAECAwQFBgcICQoLDA0ODw=", "AAECAwQFBgcICQoLDA0OD!", "é" * 22, "+/" * 10 + "AA"],
 )
 def test_invalid_uuid_text_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="not a UUID"):

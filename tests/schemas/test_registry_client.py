@@ -12,7 +12,9 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
+from cryptography import x509
 
+from blumfeld.launch.security import certificate_authority
 from blumfeld.schemas import registry_client
 from blumfeld.schemas.registry_client import RegistryClient, RegistryError
 from tests.helpers.certificates import Certificates
@@ -121,3 +123,13 @@ def test_tls_verifies_the_server_and_presents_a_client_certificate(tmp_path: Pat
     assert len(requests) == 1
     with pytest.raises(ValueError, match="does not use https"):
         RegistryClient(f"http://{address}", ca_file=files.ca)
+
+
+def test_a_given_ca_needs_no_key_usage_extension(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    harmless_extension = x509.InhibitAnyPolicy(0)
+    monkeypatch.setattr(certificate_authority, "_usage", lambda **_: harmless_extension)
+    files = Certificates(tmp_path)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(files.server)
+    with server(reply(), tls) as (address, _):
+        assert RegistryClient(f"https://{address}", ca_file=files.ca).subjects() == []

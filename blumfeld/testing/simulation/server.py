@@ -7,6 +7,7 @@ import errno
 import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
 
 if TYPE_CHECKING:
     from blumfeld.testing.simulation.loop import SimulatedLoop
@@ -34,12 +35,14 @@ class SimulatedServer(asyncio.AbstractServer):
         self._loop = loop
         self._protocol_factory = protocol_factory
         self._port = port
+        self._accepted: WeakSet[SimulatedTransport] = WeakSet()
         self.sockets = (_ListeningSocket((host.address, port)),)
         host.listening[port] = self
 
     def accept(self, transport: SimulatedTransport) -> None:
         """Hand an established connection to the process, or abort it if the server has closed."""
         if self.is_serving():
+            self._accepted.add(transport)
             transport.attach(self._protocol_factory())
         else:
             transport.abort()
@@ -53,6 +56,18 @@ class SimulatedServer(asyncio.AbstractServer):
     def close(self) -> None:
         if self.is_serving():
             del self._loop.host.listening[self._port]
+
+    def close_clients(self) -> None:
+        for transport in self._clients():
+            transport.close()
+
+    def abort_clients(self) -> None:
+        for transport in self._clients():
+            transport.abort()
+
+    def _clients(self) -> list[SimulatedTransport]:
+        """Return this server's open connections, in an order that does not depend on their addresses in memory."""
+        return [transport for transport in self._loop.transports if transport in self._accepted]
 
     async def start_serving(self) -> None:
         """Do nothing, because the server listens as soon as it is created."""

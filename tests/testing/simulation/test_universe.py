@@ -216,3 +216,17 @@ async def test_a_simulation_runs_inside_a_task(universe: Universe) -> None:
     with pytest.raises(TimeoutError):
         universe.run(asyncio.sleep(10), limit_s=1)
     assert asyncio.current_task() is caller
+
+
+@pytest.mark.parametrize("method", ["close_clients", "abort_clients"])
+def test_a_server_disconnects_only_its_own_clients(universe: Universe, method: str) -> None:
+    async def main() -> None:
+        server = await asyncio.start_server(_echo, "world", PORT)
+        reader, writer = await asyncio.open_connection("world", PORT)
+        await asyncio.sleep(1)
+        getattr(server, method)()
+        assert await reader.read() == b""
+        assert not writer.is_closing()
+        writer.close()
+
+    universe.run(main())
