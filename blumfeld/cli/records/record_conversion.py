@@ -32,7 +32,7 @@ async def create_converter(
         partitions = len((await cluster.topic(options.topic, create=True, leading=())).partitions)
         retention_ms = None if options.now else await read_retention_ms(cluster, options.topic)
         replay = Replay(options, partitions, retention_ms, cluster.env.clock.time_ms)
-        return _from_json_line(replay, (encoder or record_json).from_fields)
+        return _from_json_line(replay, encoder.from_checked_fields if encoder else record_json.from_fields)
     convert = _from_line(options)
     if options.tombstone:
         convert = _as_tombstone(convert, skips_blank_lines=not options.arguments)

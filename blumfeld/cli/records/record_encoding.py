@@ -14,6 +14,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
+from blumfeld.cli.records.subject_check import SubjectCheck
 from blumfeld.client import exact_json, record_json
 from blumfeld.client.producing import Message
 from blumfeld.client.record_json import InvalidRecordJson
@@ -50,6 +51,7 @@ class RecordEncoder:
         uses_header: bool,
     ) -> None:
         self._serde = Serde(registry)
+        self._subject_check = SubjectCheck(registry, topic)
         self._uses_header = uses_header
         self._warned: set[str] = set()
         self.skipped_lines = 0
@@ -147,6 +149,12 @@ class RecordEncoder:
                 raise InvalidRecordJson(f"{part}: {error}") from None
             except ValueError as error:
                 raise InvalidRecordJson(f"{part}: {error}") from None
+        return message
+
+    def from_checked_fields(self, fields: dict[str, Any]) -> Message:
+        """Return the result of `from_fields`, and warn if it has the schema ID of another subject."""
+        message = self.from_fields(fields)
+        self._subject_check.check(message, self.encoders)
         return message
 
     def _encode_field(self, message: Message, part: str, fields: dict[str, Any]) -> Message:
