@@ -58,6 +58,7 @@ class SeedEncoder:
             foreign = self._foreign_ids(subject, uses) if uses else {}
             if subject in self._subjects:
                 kept = {use.position for use in uses} - foreign.keys()
+                self._check_decodable(topic, part, sorted(kept))
                 topic = replace(topic, records=self._encode_part(topic, part, kept, foreign))
             if foreign:
                 first = min(foreign)
@@ -82,6 +83,21 @@ class SeedEncoder:
             return schema_id in own
 
         return {use.position: use.schema_id for use in uses if not is_valid(use.schema_id)}
+
+    def _check_decodable(self, topic: SeedTopic, part: str, indexes: Sequence[int]) -> None:
+        """Warn if kept data does not match its schema. Base64 is exempt, since it can be broken on purpose."""
+        serde = Serde(self._client)
+        for index in indexes:
+            record = topic.records[index]
+            try:
+                if (index, part) not in topic.binary_parts:
+                    serde.decode(getattr(record, part), part, record.headers)
+            except ValueError as error:
+                self._warn(
+                    f"The seed keeps topics.{topic.name}.records[{index}].{part} unchanged, because it has a schema "
+                    f"ID. {error}. Write the decoded data instead, without an ID in a header."
+                )
+                return
 
     def _describe(self, schema_id: int | str, subject: str) -> str:
         if schema_id in self._copied:

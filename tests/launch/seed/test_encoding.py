@@ -47,6 +47,8 @@ def outcome(client, field, data, *, topic="t", schemas=SCHEMAS, copied=(), heade
         ("value", b"3", {}, "encoded"),
         ("value", LATEST + b"\6", {}, "kept"),
         ("value", OLDER + b"\6", {}, "kept"),
+        ("value", LATEST, {}, "kept, warned"),  # the schema cannot decode it
+        ("value_base64", LATEST, {}, "kept"),
         ("value", KEY + b"\0", {}, "refused"),
         ("value", UNKNOWN + b"\6", {}, "refused"),
         ("value", b"\6", {"header": LATEST}, "kept"),
