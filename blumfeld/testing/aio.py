@@ -36,7 +36,6 @@ class Aio:
     """A proxy that makes every method of a `Kafka` object awaitable. The methods' arguments are unchanged."""
 
     if TYPE_CHECKING:  # at run time, `__getattr__` finds every method, including mocks and those of a subclass
-        another = _awaitable(Kafka.another)
         assert_committed = _awaitable(Kafka.assert_committed)
         assert_consumed = _awaitable(Kafka.assert_consumed)
         assert_not_produced = _awaitable(Kafka.assert_not_produced)
@@ -50,7 +49,6 @@ class Aio:
         groups = _awaitable(Kafka.groups)
         isr = _awaitable(Kafka.isr)
         leaders = _awaitable(Kafka.leaders)
-        made_topics = _awaitable(Kafka.made_topics)
         members = _awaitable(Kafka.members)
         move_leader = _awaitable(Kafka.move_leader)
         offsets = _awaitable(Kafka.offsets)

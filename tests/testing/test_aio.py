@@ -67,7 +67,7 @@ async def test_only_a_blocking_call_points_to_aio(kafka, kafka_topic):
 def test_every_method_of_kafka_has_its_type_in_aio():
     methods = {name for name, _ in inspect.getmembers(Kafka, inspect.isfunction) if not name.startswith("_")}
     declared = re.findall(r"(\w+) = .*_awaitable\(Kafka\.\1\)", inspect.getsource(Aio))
-    assert set(declared) == methods
+    assert set(declared) == methods - {"another", "made_topics"}  # an editor need not suggest earlier names
 
 
 async def test_aio_calls_a_method_that_was_mocked_later(kafka):
