@@ -50,7 +50,6 @@ class Connection:
         read_topics: The topics that were consumed or searched by an assertion.
         written_topics: The topics that were produced to.
         alias_watchers: The task of each open transaction whose ID is an enum member.
-        group_aliases: The offsets that `commit_offsets` has copied to each group with the ID `str(member)`.
         session_start: For the client of `kafka_session`, the context in which it starts an external cluster's programs.
     """
 
@@ -67,7 +66,6 @@ class Connection:
         self.read_topics: set[str] = set()
         self.written_topics: set[str] = set()
         self.alias_watchers: dict[EnumProducer, asyncio.Task[None]] = {}
-        self.group_aliases: dict[str, set[tuple[tuple[str, int], int]]] = {}
         self.session_start: Callable[[], AbstractContextManager[None]] | None = None
 
     @property

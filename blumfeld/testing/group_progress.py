@@ -15,10 +15,12 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from blumfeld.client import waiting
 from blumfeld.client.admin.topology import partition_states
 from blumfeld.client.consumer.cursor import Cursor
+from blumfeld.client.groups import Groups
 from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
 from blumfeld.testing import consumer_reads
+from blumfeld.testing.final_checks import check_after_test
 from blumfeld.testing.helpers import arguments, notices, polling
-from blumfeld.testing.helpers.enums import without_enums
+from blumfeld.testing.helpers.enums import alias_of, without_enums
 from blumfeld.testing.helpers.polling import timed_out
 from blumfeld.testing.scope import MissedCommit
 
@@ -197,10 +199,29 @@ def without_unused_aliases(connection: Connection, groups: list[Summary]) -> lis
     """Omit the groups that hold only a copy of the offsets that `commit_offsets` got for an enum member."""
 
     def is_copy(group: Summary) -> bool:
-        copied = connection.group_aliases.get(group.group_id)
+        copied = connection.scope.group_aliases.get(group.group_id)
         return copied is not None and not group.members and copied.issuperset(group.committed.items())
 
     return [group for group in groups if not is_copy(group)]
+
+
+def note_commits_to_alias(connection: Connection, group: str) -> None:
+    """Add a note after the test if `group` is an enum member, and a consumer has committed under its other spelling."""
+    if (alias := alias_of(group)) is None:
+        return
+    name = without_enums(group)
+
+    async def check() -> str | None:
+        groups = Groups(connection.client)
+        commits = (await groups.committed(alias)).items() - connection.scope.group_aliases.get(alias, set())
+        if not commits or commits <= (await groups.committed(name)).items():
+            return None
+        return (
+            f"it read the offsets of group {name}, but a consumer has committed others to group {alias}, which is "
+            f"confluent-kafka's spelling of that enum member. Set the consumer's group.id to {alias}.value."
+        )
+
+    check_after_test(connection, alias, check)
 
 
 def within_test(connection: Connection, group: Summary) -> Summary:

@@ -19,6 +19,7 @@ from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.arguments import Message, Seconds
 from blumfeld.testing.helpers.enums import accepts_enums
 from blumfeld.testing.helpers.matching.decoding import DecodedRecord as DecodedRecord
+from blumfeld.testing.helpers.subject_history import history_of
 from blumfeld.testing.helpers.symbols import with_symbols
 from blumfeld.testing.helpers.values import message_name, to_data
 
@@ -64,6 +65,7 @@ class SchemaRegistry:
             url, user_info=user_info, ca_file=ca_file, cert_file=cert_file, timeout_s=timeout_s
         )
         self._serde = Serde(self._client)
+        self._kit_history = history_of(self.url)
         self._created: list[str] | None = None
         """An optional list that collects the names of the subjects that `register` creates."""
 
@@ -108,6 +110,7 @@ class SchemaRegistry:
         is_new = self._created is not None and subject not in self._client.request("GET", "subjects", deleted=True)
         schema_type = (schema_type or guess_schema_type(text, file_name)).upper()
         schema_id = self._client.register(arguments.text("subject", subject), text, schema_type, references)
+        self._kit_history.on_registered(subject)
         if is_new and self._created is not None:
             self._created.append(subject)
         return schema_id
@@ -140,6 +143,7 @@ class SchemaRegistry:
             if not error.is_not_found:  # the subject may be soft-deleted already
                 raise
         self._client.request("DELETE", "subjects", subject, permanent=True)
+        self._kit_history.on_deleted(subject)
 
     @accepts_enums
     def encode(self, subject: str | int, value: Any, *, version: int | str = "latest", message: str = "") -> bytes:
@@ -176,7 +180,7 @@ class SchemaRegistry:
                 return value
             message = message_name(value)
             if (part, message) not in encoders:
-                encoders[part, message] = self._serde.latest(topic, part, message)
+                encoders[part, message] = self._latest_encoder(topic, part, message)
             encoder = encoders[part, message]
             if encoder is None:
                 return value
@@ -193,6 +197,14 @@ class SchemaRegistry:
             else item
             for item in messages
         ]
+
+    def _latest_encoder(self, topic: str, part: str, message: str) -> Encoder | None:
+        encoder, subject = self._serde.latest(topic, part, message), f"{topic}-{part}"
+        if encoder is None:
+            self._kit_history.note_if_removed(topic, subject)
+        else:
+            self._kit_history.on_found(subject)
+        return encoder
 
     def _decode_record(self, record: Consumed) -> DecodedRecord:
         """Decode a record's key and value. Raises ValueError if one does not match its schema."""

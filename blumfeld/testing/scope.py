@@ -19,8 +19,10 @@ class Scope:
     Attributes:
         missed_commit: The last commit that an assertion or wait gave up on, for the failure report.
         topics_checked_for_schemas: The topics for which `note_unused_schema` has asked the registry.
+        group_aliases: The offsets that `commit_offsets` has copied to each group with the ID `str(member)`.
     """
 
     def __init__(self) -> None:
         self.missed_commit: MissedCommit | None = None
         self.topics_checked_for_schemas: set[str] = set()
+        self.group_aliases: dict[str, set[tuple[tuple[str, int], int]]] = {}

@@ -17,12 +17,12 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.testing.helpers.enums import without_enums
 
 if TYPE_CHECKING:
-    from blumfeld.client.consumer.consumer import Consumed
+    from blumfeld.client.consumer.consumer import Consumed, Consumer
     from blumfeld.testing.connection import Connection
 
 
 class Watch:
-    """The records of a topic that one call has read. The arguments are those of `Kafka.consume`.
+    """The records of a topic that one call has read. The arguments are those of `Kafka.consume` and `Cursor`.
 
     Attributes:
         records: All records that were read since the last start.
@@ -40,6 +40,7 @@ class Watch:
         offset: int | None = None,
         *,
         read_committed: bool,
+        consumer: Consumer | None = None,
     ) -> None:
         topic = without_enums(topic)
         connection.read_topics.add(topic)
@@ -53,6 +54,7 @@ class Watch:
             offset,
             read_committed=read_committed,
             first_offsets=partial(connection.view.first_offsets, topic),
+            consumer=consumer,
         )
         self.records: list[Consumed] = []
         self.latest: list[Consumed] = []

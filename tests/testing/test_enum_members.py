@@ -25,6 +25,7 @@ WITHOUT_DECORATOR = {
     "Kafka.assert_consumed": "passes its names to group_progress",
     "Kafka.assert_not_produced": "passes its topic to Watch",
     "Kafka.assert_produced": "passes its topic to Watch",
+    "Kafka.committed": "needs str(member) too",
     "Kafka.produce": "passes its topic to produce_messages",
     "Kafka.transaction": "needs str(member) too",
     "Kafka.wait_until": "takes only a description",

@@ -31,6 +31,7 @@ class Cursor:
         partition: The partition to read, or None for all.
         offset: The offset to start from in each partition, or None for the earliest.
         first_offsets: Returns, for a topic ID, the offset in each partition below which records are skipped.
+        consumer: A consumer to read with instead of a new one. Its own isolation level applies.
     """
 
     def __init__(
@@ -42,10 +43,11 @@ class Cursor:
         *,
         read_committed: bool,
         first_offsets: Callable[[bytes], Mapping[int, int]] = lambda topic_id: {},
+        consumer: Consumer | None = None,
     ) -> None:
         self._first_offsets = first_offsets
         self._cluster = cluster
-        self._consumer = Consumer(cluster, read_committed=read_committed)
+        self._consumer = consumer or Consumer(cluster, read_committed=read_committed)
         self._topic = topic
         self._partitions = None if partition is None else [partition]
         self._offset = offset

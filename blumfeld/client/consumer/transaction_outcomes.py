@@ -61,14 +61,15 @@ def unstable_outcomes(batches: Sequence[RecordBatch]) -> list[Outcome]:
     outcomes = []
     for batch in reversed(batches):
         if batch.is_control:
-            markers[batch.producer_id] = _marker_outcome(batch)
+            markers[batch.producer_id] = marker_outcome(batch)
         outcomes.append(
             markers.get(batch.producer_id, Outcome.PENDING) if batch.is_transactional else Outcome.COMMITTED
         )
     return outcomes[::-1]
 
 
-def _marker_outcome(batch: RecordBatch) -> Outcome:
+def marker_outcome(batch: RecordBatch) -> Outcome:
+    """Return the outcome that a control batch records, or PENDING if it is no transaction marker."""
     with suppress(ProtocolError):
         for record in read_records(batch, _MAX_MARKER_BYTES):
             return _MARKER_TYPES.get((record.key or b"")[2:4], Outcome.PENDING)  # the key is a version and a type

@@ -84,6 +84,11 @@ class TransactionalProducer:
         self._failed = False
         self._is_fenced = False
 
+    @property
+    def id_and_epoch(self) -> ProducerIdAndEpoch:
+        """The current producer ID and epoch, which are -1 before `begin`."""
+        return ProducerIdAndEpoch(self._id, self._epoch)
+
     async def begin(self) -> None:
         """Initialize the producer ID and epoch, like `initTransactions` in the Java client.
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from blumfeld.control.client import ControlError
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.testing.faults.undo import UndoHandle, is_in_block, releases
-from blumfeld.testing.helpers import arguments
+from blumfeld.testing.helpers import arguments, notices
 from blumfeld.testing.helpers.enums import without_enums
 
 if TYPE_CHECKING:
@@ -36,6 +36,7 @@ class Fault(UndoHandle):
         self._fault_ids = fault_ids
         self._can_hold = False
         """Whether the fault has a delay or a throttle, which can outlast its removal."""
+        self._fails_after_delay = False
         self._counts: dict[str, int] = {}
         self._confirmed: set[str] = set()
         """The IDs of the per-broker faults whose count of affected requests is known to be current."""
@@ -83,6 +84,12 @@ class Fault(UndoHandle):
             with suppress(Exception):  # the broker has stopped, and a test's mocks can raise anything
                 if broker.is_running:
                     counts.append(broker.control.send("faults/release", id=name))
+        if any(counts) and self._fails_after_delay:
+            notices.note_or_log(
+                f"it ended while a fault ({self.what}) still delayed a request. That request failed during the "
+                "teardown, which can break a shared service for later tests. Shorten the delay and wait for the "
+                "service's reaction, or inject only the delay."
+            )
         return any(counts)
 
     def _update_counts(self, found: Sequence[Mapping[str, Any]]) -> None:
@@ -112,6 +119,8 @@ def add(cluster: HasBrokers, api: str | Sequence[str], broker: int | None, optio
     fault_ids: dict[Broker, str] = {}
     fault = Fault(f"{apis or 'every request'}: {settings}", cluster, fault_ids)
     fault._can_hold = "delay" in settings or "throttle" in settings
+    is_failure = settings.get("error") or settings.get("close") or settings.get("drop") == "reply"
+    fault._fails_after_delay = bool(settings.get("delay") and is_failure)
     try:
         for item in running_brokers(cluster, broker):
             fault_ids[item] = item.control.call("faults/add", api=apis, **settings)["id"]

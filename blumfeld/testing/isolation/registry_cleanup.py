@@ -8,12 +8,14 @@ the removed schemas, so an ID that a client has cached keeps referring to the sa
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from blumfeld.client.errors import RequestFailed
 from blumfeld.client.producing import Message
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.registry import SCHEMAS_TOPIC
+from blumfeld.testing.helpers.subject_history import history_of
 from blumfeld.testing.kafka import Kafka, connection_of, produce_unchanged
 
 if TYPE_CHECKING:
@@ -23,11 +25,29 @@ if TYPE_CHECKING:
 def save(kafka: Kafka) -> list[Consumed] | None:
     """Return the records of the registry's topic, or None if the topic does not exist."""
     connection = connection_of(kafka)
-    return (
+    records = (
         None
         if connection.run(connection.is_unknown(SCHEMAS_TOPIC))
         else kafka.consume(SCHEMAS_TOPIC, read_committed=True)
     )
+    if connection.cluster and connection.cluster.registry:
+        history_of(connection.cluster.registry.url).on_listed(_subjects(records or ()))
+    return records
+
+
+def _subjects(records: Sequence[Consumed]) -> set[str]:
+    """Return the subjects whose last record is a schema rather than a deletion."""
+    from blumfeld.registry.records import DELETE_SUBJECT, SCHEMA, Key
+
+    subjects = set()
+    for record in records:
+        with suppress(Exception):  # a test can write anything to the topic
+            key = Key.decode(record.key or b"")
+            if key.keytype == SCHEMA and record.value is not None:
+                subjects.add(key.subject)
+            elif key.keytype in (SCHEMA, DELETE_SUBJECT):
+                subjects.discard(key.subject)
+    return subjects
 
 
 def restore(kafka: Kafka, saved: Sequence[Consumed] | None) -> None:
