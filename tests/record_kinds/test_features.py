@@ -127,7 +127,7 @@ TABLE = {
     "assert_produced, equal": ([f.kit_match_each], everything, position),
     "assert_produced, partial": ([f.kit_match, {"value": {"paid": False}, "partial": True}], unpaid, position),
     "assert_produced, predicate": (
-        [f.kit_match, {"value": lambda v: v and v["cents"] == 0, "decode": True}],
+        [f.kit_match, {"value": lambda order: order is not None and order["cents"] == 0}],
         free,
         position,
     ),
