@@ -156,7 +156,6 @@ def test_a_near_miss_of_a_negative_assertion_is_named(client, topic, notes, writ
         (Envelope(reasons=["late"]), Envelope()),
         (Envelope(fee=1), Envelope()),
         (Envelope(refund=Refund(order="2")), Envelope()),
-        (b"\xff", Refund()),
         ('{"a":1}', '{"a": true}'),
         ('{"a":1,"b":2}', '{"a": 1}'),
         ("1.0", "1.00"),

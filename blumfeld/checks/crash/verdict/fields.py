@@ -64,7 +64,6 @@ class Fields:
         for path, values in columns.items():
             if not is_selected(path, ignored):
                 self._classify(path, values, now_s)
-        self._always_set -= self._omitted_by_chance
         # Random bytes break into other words each time, so the position of a word means nothing.
         is_binary = any("\ufffd" in effect.content.text for effects in runs for effect in effects)
         self._is_opaque = is_binary and any(path.startswith("value") for path in self.masked)
@@ -101,7 +100,9 @@ class Fields:
         if not is_generated and all(Counter(run) == Counter(runs[0]) for run in runs):
             return
         self.masked.add(path)
-        if not self._has_varying_paths and all(value not in EMPTY for _, value in values):
+        # A row number that starts at 0 is omitted equally often in each run, for whichever input comes first.
+        is_steady = path not in self._omitted_by_chance or (is_generated and len(set(map(len, runs))) == 1)
+        if is_steady and not self._has_varying_paths and all(value not in EMPTY for _, value in values):
             self._always_set.add(path)
         if not is_generated and (is_copied or self._may_be_state(runs)):
             self.unchecked.add(path)

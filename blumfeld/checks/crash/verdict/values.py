@@ -247,7 +247,9 @@ class ValueJudge:
 
     def _is_counter(self, change: Change, path: str) -> bool:
         """Return whether a field counts attempts or time. It then rises only for the inputs that met the fault."""
-        is_forgotten = len(_alike(self._restart_changes, change, path)) > 1  # a duration can differ once by chance
+        after_restart = _alike(self._restart_changes, change, path)
+        is_set_again = path in change.clean.omitted and any(other.cell == change.cell for other in after_restart)
+        is_forgotten = is_set_again or len(after_restart) > 1  # a duration can differ once by chance
         if change.cell.owner is None or is_forgotten or self._is_unfinished(change):
             return False
         if not change.has_counted(path):
