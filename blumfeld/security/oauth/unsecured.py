@@ -6,7 +6,7 @@ Anyone can forge these tokens. The `unsecuredValidator*` options of OAuthBearerL
 from __future__ import annotations
 
 import json
-from base64 import urlsafe_b64decode
+from base64 import b64decode
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple, TypeGuard
 
@@ -60,9 +60,9 @@ def validate_unsecured_token(token: str, rules: UnsecuredRules, now_ms: int) -> 
 
 
 def _claims(token: str) -> Mapping[str, Any]:
-    parts = token.split(".")
+    parts = token.replace("-", "+").replace("_", "/").split(".")  # `urlsafe_b64decode` warns of + and /
     try:
-        header, claims = (json.loads(urlsafe_b64decode(part + "=" * (-len(part) % 4))) for part in parts[:2])
+        header, claims = (json.loads(b64decode(part + "=" * (-len(part) % 4))) for part in parts[:2])
     except (ValueError, RecursionError) as error:
         raise InvalidTokenError("the token is not a JSON Web Token") from error
     if not isinstance(header, dict) or not isinstance(claims, dict):
