@@ -23,25 +23,26 @@ _MAX_CLOSE_ATTEMPTS: Final = 20
 """Each `await` in cleanup code takes one attempt. A loop that catches every exception never ends."""
 
 
-def dispose(tasks: Sequence[asyncio.Task[Any]]) -> None:
+def dispose(tasks: Sequence[asyncio.Task[Any]], *, has_services: bool) -> None:
     """Close the unfinished tasks of ended processes, and finalize the clients of the interrupted applications."""
-    interrupted = {task.get_loop() for task in tasks if _runs_application(task)}
-    if interrupted:
-        with _ignoring_finalizers():
+    interrupted = {task.get_loop() for task in tasks if not _LIBRARIES.issuperset(_packages_of(task))}
+    # The search for clients reads the whole heap. A service may hold a client that has no task yet.
+    may_have_clients = has_services or any("aiokafka" in _packages_of(task) for task in tasks)
+    with _ignoring_finalizers():
+        if interrupted and may_have_clients:
             for client in _clients_of(interrupted):
                 # Unlike a call of `__del__`, this keeps the garbage collector from calling it again.
                 ctypes.pythonapi.PyObject_CallFinalizer(ctypes.py_object(client))
-            _close(task for task in tasks if task.get_loop() in interrupted)
+        _close(task for task in tasks if task.get_loop() in interrupted)
     _close(task for task in tasks if task.get_loop() not in interrupted)
 
 
-def _runs_application(task: asyncio.Task[Any]) -> bool:
+def _packages_of(task: asyncio.Task[Any]) -> Iterator[str]:
+    """Yield the top-level package of each coroutine that a task is suspended in."""
     coroutine: Any = task.get_coro()
     while frame := getattr(coroutine, "cr_frame", None):
-        if frame.f_globals.get("__name__", "").partition(".")[0] not in _LIBRARIES:
-            return True
+        yield frame.f_globals.get("__name__", "").partition(".")[0]
         coroutine = coroutine.cr_await
-    return False
 
 
 def _clients_of(loops: set[asyncio.AbstractEventLoop]) -> list[object]:

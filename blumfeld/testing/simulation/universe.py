@@ -193,7 +193,7 @@ class Universe:
         with _isolated():
             # This loop rejects every call. Without one, `get_event_loop` in cleanup code would open a real loop.
             swap_running(Running(asyncio.AbstractEventLoop()))  # type: ignore[abstract]
-            dispose(abandoned)
+            dispose(abandoned, has_services=any(host._dead_tasks is not None for host in self.hosts.values()))
         self._queue.clear()
 
     def abandon(self, loop: SimulatedLoop) -> None:

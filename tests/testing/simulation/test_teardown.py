@@ -5,11 +5,12 @@ import gc
 import sys
 import warnings
 from contextlib import asynccontextmanager
+from unittest.mock import patch
 
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 
-from blumfeld.testing.simulation import simulated
+from blumfeld.testing.simulation import Universe, simulated
 from tests.plugins import leaked_clients
 
 
@@ -101,3 +102,38 @@ def test_a_forgotten_client_still_warns_beside_a_killed_service(complaints_of, m
         await asyncio.sleep(1)
 
     assert sum("Unclosed AIOKafkaProducer" in each for each in complaints_of(test)) == 1
+
+
+def test_a_service_is_quiet_if_it_is_killed_before_it_starts_its_client(complaints_of):
+    async def slow_start(servers):
+        producer = AIOKafkaProducer(bootstrap_servers=servers)
+        await asyncio.sleep(100)
+        async with producer:
+            pass
+
+    async def test(world):
+        world.start("kitchen", slow_start, world.bootstrap_servers)
+        await asyncio.sleep(1)
+
+    assert complaints_of(test) == []
+
+
+def test_the_clients_of_a_process_that_is_no_service_are_quiet(complaints_of):
+    async def test(world):
+        await world.topic("orders")
+        world.universe.host("kitchen").run(nested_clients(world.bootstrap_servers))
+        await asyncio.sleep(1)
+
+    assert complaints_of(test) == []
+
+
+def test_the_heap_is_not_searched_without_a_service_or_an_aiokafka_client():
+    async def idle():
+        await asyncio.sleep(100)
+
+    universe = Universe(0)
+    universe.host("idler").run(idle())
+    universe.run(asyncio.sleep(1))
+    with patch.object(gc, "get_objects", return_value=[]) as search:
+        universe.close()
+    search.assert_not_called()
