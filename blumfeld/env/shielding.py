@@ -7,8 +7,9 @@ unhandled errors, and earlier versions can hide both.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable
-from typing import Any, NamedTuple, TypeVar
+from collections.abc import Awaitable, Callable
+from functools import cache
+from typing import Any, TypeVar
 
 T = TypeVar("T")
 
@@ -40,7 +41,7 @@ def shield(work: Awaitable[T], *, expected: tuple[type[Exception], ...] = ()) ->
         if outer.cancelled() and not inner.cancelled():
             inner.remove_done_callback(copy_outcome)
             # Any number of callers can give up on shared work, and together they leave one callback.
-            report = _BugReporter(expected)
+            report = _bug_reporter(expected)  # type: ignore[arg-type]  # classes are hashable
             inner.remove_done_callback(report)
             inner.add_done_callback(report)
 
@@ -49,13 +50,12 @@ def shield(work: Awaitable[T], *, expected: tuple[type[Exception], ...] = ()) ->
     return outer
 
 
-class _BugReporter(NamedTuple):
-    """A done callback that equals every other one with the same expected exceptions."""
-
-    expected: tuple[type[Exception], ...]
-
-    def __call__(self, work: asyncio.Future[Any]) -> None:
+@cache
+def _bug_reporter(expected: tuple[type[Exception], ...]) -> Callable[[asyncio.Future[Any]], None]:
+    def report(work: asyncio.Future[Any]) -> None:
         error = None if work.cancelled() else work.exception()
-        if error is not None and not isinstance(error, self.expected):
+        if error is not None and not isinstance(error, expected):
             message = "Unexpected error in work whose caller was cancelled"
             work.get_loop().call_exception_handler({"message": message, "exception": error, "future": work})
+
+    return report
