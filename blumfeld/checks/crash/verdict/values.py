@@ -44,6 +44,9 @@ Retries inside a process leave no evidence, so `attempts_left` 4 looks like 4 of
 `--ignore-field attempts_left`. An unfinished row is never taken for an instance name or a counter. An earlier value is
 not checked if a repeat can lead to it, as for a switch that each input flips (`_may_toggle`).
 
+A Protobuf 0 can also mean that the field is unset, so it explains less than a stored number. Such a field counts starts
+only as 0, 1, 2, and counts attempts or time only if `_has_no_excuse` does not apply.
+
 Invariant: a value is `lost` or `wrong` only with proof. It is an earlier state of the row, it lacks exactly the amounts
 of some inputs, or it also changes in a second run in which no redelivery or retry can be the cause. The name of a
 field and the direction of a change explain nothing on their own.
@@ -231,6 +234,10 @@ class ValueJudge:
         """Return whether each restart gives a field a new number. Forgotten state has one default after all of them."""
         restart = self._evidence.restart
         values = History(self._expectation, restart).values_in_turn(change.cell.stream, path) if restart else []
+        effects = (effect for effect in restart.effects if effect.place == change.cell.place) if restart else ()
+        is_count = values == [str(start) for start in range(len(values))]
+        if not is_count and any(path in effect.omitted for effect in effects):
+            return False
         return len(values) == len(set(values)) == len(RESTART_SHARES) + 1 and change.has_only_other_digits(path)
 
     def _names_instance(self, change: Change, path: str) -> bool:
@@ -251,6 +258,8 @@ class ValueJudge:
         is_set_again = path in change.clean.omitted and any(other.cell == change.cell for other in after_restart)
         is_forgotten = is_set_again or len(after_restart) > 1  # a duration can differ once by chance
         if change.cell.owner is None or is_forgotten or self._is_unfinished(change):
+            return False
+        if path in change.clean.omitted and self._has_no_excuse(change):
             return False
         if not change.has_counted(path):
             return all(
@@ -363,7 +372,8 @@ class ValueJudge:
         return change.unknown("a redelivery, a retry, another order or another batch size may explain that")
 
     def _may_name_instance(self, change: Change) -> bool:
-        return "second-instance" in self._record.faults and not change.is_numeric
+        is_unset = any(self._is_constant(change, path) for path in change.paths & change.actual.omitted)
+        return "second-instance" in self._record.faults and (is_unset or not change.is_numeric)
 
     def _has_no_excuse(self, change: Change) -> bool:
         """Return whether the run had no redelivery and no error, and the inputs of a change have a fixed order."""
