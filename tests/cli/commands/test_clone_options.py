@@ -153,6 +153,15 @@ def test_a_full_disk_leaves_no_new_file(run, full_disk):
     assert files == {}
 
 
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows normalizes a path before it opens the file")
+@pytest.mark.parametrize("path", ["file/", "missing/../file"])
+def test_a_path_that_cannot_be_opened_removes_no_file(run, path):
+    Path("file").write_text('{"acls": ["older"]}')
+    result, files = run(f"source.invalid:1 --save {path}")
+    assert result.exit_code != 0
+    assert files == {"file": ["older"]}
+
+
 def test_a_file_that_cannot_be_restored_is_reported(run, full_disk):
     Path("file").write_text("older" * 100)
     full_disk.clear()
