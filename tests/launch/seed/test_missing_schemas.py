@@ -47,6 +47,7 @@ def cluster():
         (ADMIN, "-t foreign --records 1 --registry", 3, "lacks their IDs"),
         (ADMIN, "-t _schemas --to $servers --save file", 3, "the target already has the topic _schemas"),
         (OPERATOR, "-t values --records 1 --registry", 0, "may not read the topic _schemas"),
+        (OPERATOR, "-t _schemas --save file", 0, "may not read the topic _schemas"),
         (DEVELOPER, "-t values --records 1 --save file", 0, "may not read the topic _schemas"),
         (DEVELOPER, "-t pay --records 1 --registry", 0, "no schemas were copied"),
         (DEVELOPER, "-t pay --records 1 --save file", 0, None),
