@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 _ABORTED: Final = "was aborted"
 _OPEN: Final = "was still open at the end of the test"
 _NOTE: Final = (
-    "the assertion about {} passed, but it matched only records whose transaction {}, so a read_committed consumer "
-    "receives none of them. Pass read_committed=True to assert the commit, or read_committed=False if that is intended."
+    "the assertion about {} passed, but it matched only records whose transaction {}, so it does not prove a "
+    "commit. Pass read_committed=True to assert the commit, or read_committed=False if that is intended."
 )
 _FATE_BY_STATE: Final = {"Ongoing": _OPEN, "PrepareAbort": _ABORTED, "PrepareEpochFence": _ABORTED}
 

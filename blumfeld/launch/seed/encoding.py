@@ -103,7 +103,7 @@ class SeedEncoder:
         if schema_id in self._copied:
             return (
                 f"the data has the schema ID {schema_id}, for which the registry does not have the schema in the "
-                "seed's topic _schemas. Load the seed before anything else writes to the registry"
+                "seed's topic _schemas. Use a new cluster, with an empty data directory if it has one"
             )
         return (
             f"the data has the schema ID {schema_id}, which does not belong to the subject {subject}. Write the "
