@@ -87,6 +87,11 @@ def test_an_argument_can_be_copied(client, orders):
     assert pickle.loads(pickle.dumps(order)) == ORDER
 
 
+@pytest.mark.parametrize("dump", [yaml.safe_dump, yaml.dump])
+def test_an_argument_is_dumped_like_a_plain_dict(client, orders, dump):
+    assert dump(argument_of_predicate(client, orders)) == dump(ORDER)
+
+
 def test_returned_records_are_plain_data(client, orders):
     (record,) = client.assert_produced(orders, lambda order: order["cents"] == 0, decode=True)
     assert yaml.safe_load(yaml.safe_dump(record.value)) == ORDER

@@ -9,7 +9,7 @@ Without `decode=True`, a predicate for the whole message receives the stored fie
 from __future__ import annotations
 
 from collections.abc import Container
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.schemas.protobuf.descriptors import default_of, has_label, map_value
@@ -67,6 +67,16 @@ class StoredFields(dict[str, Any]):
         if not fallback and name in self._watched and name not in self:
             self._missed[name] = self._defaults[name]
         return super().get(name, *fallback)
+
+
+@cache
+def register_with_yaml() -> None:
+    """Make PyYAML dump `StoredFields` as a dict. It selects a representer by the exact type."""
+    import yaml
+
+    for dumper in yaml.SafeDumper, yaml.Dumper:
+        # `add_representer` would detach the dumper from the table of its base class, which the user may extend later.
+        dumper.yaml_representers[StoredFields] = dumper.yaml_representers[dict]
 
 
 def complete(codec: ProtobufCodec, descriptor: Any, value: Any) -> Any:

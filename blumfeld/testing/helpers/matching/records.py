@@ -308,6 +308,7 @@ class _Part:
             return data.value
         from blumfeld.testing.helpers.matching import protobuf  # needs the optional library
 
+        protobuf.register_with_yaml()
         return protobuf.for_predicate(codec, codec.message_type(data.message), data.value, self._missed_defaults)
 
     def _forms(self) -> list[Any]:
