@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
-from blumfeld.broker.share.delivery_state import RELEASE
+import pytest
+
+from blumfeld.broker.share.delivery_state import ACCEPT, RELEASE
+from blumfeld.broker.share.in_flight_records import RecordState
+from blumfeld.coordinator.share.batches import StateBatch
 from tests.broker.share.harness import SharePartitionHarness
 
 
@@ -62,3 +66,71 @@ def test_fetch_ends_before_a_batch_that_was_released_repeatedly() -> None:
     partition.acknowledge(0, 1, RELEASE, member="bob")
     partition.write()
     assert partition.fetch() == [(0, 1, 2)]
+
+
+def test_every_aborted_batch_is_skipped_and_needs_no_acknowledgement() -> None:
+    partition = SharePartitionHarness(*((n, n) for n in range(8)), aborted=[(1, 1), (4, 4), (6, 6)])
+    acquired = partition.fetch(size=4)
+    assert acquired == [(0, 0, 1), (2, 3, 1), (5, 5, 1), (7, 7, 1)]
+    for first, last, _ in acquired:
+        partition.acknowledge(first, last, ACCEPT)
+    partition.write()
+    assert partition.deliveries.start == 8
+
+
+def test_new_leader_delivers_every_gap_in_the_persisted_state() -> None:
+    saved = [StateBatch(2, 3, RecordState.ACKNOWLEDGED, 1), StateBatch(6, 7, RecordState.ARCHIVED, 1)]
+    assert SharePartitionHarness((0, 9), saved=saved).fetch() == [(0, 1, 1), (4, 5, 1), (8, 9, 1)]
+
+
+def test_released_ranges_of_all_batches_count_towards_the_record_limit() -> None:
+    partition = SharePartitionHarness((0, 2), (3, 5), (6, 8))
+    partition.fetch(most=6, size=3)
+    partition.acknowledge(0, 5, RELEASE, ACCEPT, RELEASE, RELEASE, RELEASE, RELEASE)
+    partition.write()
+    assert partition.fetch(most=4, strict=True) == [(0, 0, 2), (2, 2, 2), (3, 4, 2)]
+    assert partition.fetch("bob") == [(5, 5, 2), (6, 8, 1)]
+
+
+def fail_delivery(partition: SharePartitionHarness) -> None:
+    for first, last, _ in partition.fetch():
+        partition.acknowledge(first, last, RELEASE)
+    partition.write()
+
+
+def test_smaller_delivery_counts_the_records_of_all_its_ranges() -> None:
+    partition = SharePartitionHarness((0, 15))
+    partition.fetch()
+    partition.acknowledge(0, 15, *(ACCEPT if offset in (2, 5) else RELEASE for offset in range(16)))
+    partition.write()
+    for _ in range(2):
+        fail_delivery(partition)
+    assert partition.fetch() == [(0, 1, 4), (3, 4, 4), (6, 9, 4)]
+
+
+@pytest.mark.parametrize(
+    ("failures", "options", "expected"),
+    [
+        pytest.param(2, {}, [(0, 1, 2), (2, 15, 3)], id="whole batch"),
+        pytest.param(3, {}, [(0, 1, 2), (2, 7, 4)], id="half of the batch"),
+        pytest.param(3, {"most": 3, "strict": True}, [(0, 1, 2), (2, 2, 4)], id="record limit"),
+        pytest.param(4, {}, [(0, 1, 2)], id="a last attempt stays alone"),
+    ],
+)
+def test_highest_delivery_count_in_a_batch_limits_its_redelivery(failures, options, expected) -> None:
+    partition = SharePartitionHarness((0, 15))
+    partition.fetch("bob", most=2, strict=True)
+    for _ in range(failures):
+        fail_delivery(partition)
+    partition.acknowledge(0, 1, RELEASE, member="bob")
+    partition.write()
+    assert partition.fetch(**options) == expected
+
+
+def test_full_window_redelivers_up_to_the_record_limit_and_adds_no_record() -> None:
+    partition = SharePartitionHarness(*((n, n) for n in range(10)), max_in_flight=4)
+    partition.fetch()
+    partition.acknowledge(0, 2, RELEASE)
+    partition.write()
+    assert partition.fetch(most=1, strict=True) == [(0, 0, 2)]
+    assert partition.fetch() == [(1, 2, 2)]

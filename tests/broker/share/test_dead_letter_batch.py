@@ -60,3 +60,11 @@ def test_unreadable_original_is_queued_without_a_copy() -> None:
 def test_huge_offset_range_gives_a_bounded_batch() -> None:
     batch, records = build([DeadLetters(0, 2**31, 1, True)], None, 10_000)
     assert batch.last_offset == len(records) - 1 > 10
+
+
+def test_records_are_copied_from_every_batch_that_has_a_dead_letter() -> None:
+    data = b"".join(log({offset: b"%d" % offset}).records for offset in range(8))
+    letters = [DeadLetters(1, 2, 1, True), DeadLetters(4, 4, 5, False), DeadLetters(6, 6, 1, True)]
+    batch, records = build(letters, Originals(data, 8))
+    assert [record.value for record in records] == [b"1", b"2", b"4", b"6"]
+    assert batch.offsets == [1, 2, 4, 6]

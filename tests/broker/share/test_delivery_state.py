@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.broker.share.delivery_state import ACCEPT, GAP, REJECT, RELEASE, RENEW
+from blumfeld.broker.share.delivery_state import ACCEPT, GAP, REJECT, RELEASE, RENEW, Acknowledgement, DeadLetters
 from blumfeld.coordinator.share.batches import StateBatch
 from blumfeld.protocol.errors import ErrorCode
 from tests.broker.share.harness import LOCK_MS, SharePartitionHarness
@@ -175,3 +175,88 @@ def test_late_acknowledgement_below_the_start_offset_waits_for_its_write() -> No
     partition.write()
     assert partition.acknowledge(0, 3, ACCEPT) is NONE
     assert not partition.deliveries.has_changes
+
+
+def held_by(*members: str, **limits) -> SharePartitionHarness:
+    """Let each member in turn acquire a batch of two records, at intervals of 100 ms."""
+    partition = SharePartitionHarness(*((2 * n, 2 * n + 1) for n in range(len(members))), **limits)
+    for member in members:
+        partition.fetch(member, most=2)
+        partition.advance_ms(100)
+    return partition
+
+
+def test_acknowledgement_may_span_several_fetches_but_no_records_of_another_member() -> None:
+    partition = held_by("ada", "ada", "bob")
+    assert partition.acknowledge(0, 5, ACCEPT) is INVALID
+    assert partition.acknowledge(0, 3, ACCEPT) is NONE
+    assert partition.write() == [StateBatch(0, 1, ACKNOWLEDGED, 1), StateBatch(2, 3, ACKNOWLEDGED, 1)]
+    assert partition.deliveries.start == 4
+
+
+def test_acknowledgements_of_deleted_records_do_not_hide_the_later_ones() -> None:
+    partition = held_by("ada", "ada", "ada")
+    partition.deliveries.advance_to_log_start(3)
+    sent = [Acknowledgement(0, 1, [ACCEPT]), Acknowledgement(2, 3, [REJECT, ACCEPT]), Acknowledgement(4, 5, [RELEASE])]
+    assert partition.deliveries.acknowledge("ada", sent, partition.limits, partition.now_ms) is NONE
+    assert partition.write() == [StateBatch(3, 3, ACKNOWLEDGED, 1), StateBatch(4, 5, AVAILABLE, 1)]
+
+
+def test_write_takes_effect_although_its_first_records_were_deleted_meanwhile() -> None:
+    partition = held_by("ada", "ada", "bob")
+    partition.acknowledge(0, 3, ACCEPT)
+    partition.deliveries.advance_to_log_start(2)
+    partition.write()
+    assert partition.deliveries.start == 4
+
+
+def test_departed_member_releases_all_of_its_ranges_and_no_others() -> None:
+    partition = held_by("bob", "ada", "bob", "ada")
+    partition.deliveries.release("ada", partition.limits)
+    partition.write()
+    assert partition.deliveries.locked == 4
+    assert partition.fetch("eve") == [(2, 3, 2), (6, 7, 2)]
+
+
+def test_each_lock_expires_at_its_own_time() -> None:
+    partition = held_by("ada", "ada", "bob", "eve")
+    partition.acknowledge(0, 3, ACCEPT, ACCEPT, RENEW, RENEW)
+    partition.advance_ms(LOCK_MS - 200)
+    assert partition.deliveries.next_lock_ms == LOCK_MS + 300, "eve's lock is the next to expire"
+    assert partition.fetch("joe") == [(4, 5, 2)]
+
+
+def test_failed_write_of_expired_locks_is_repeated_for_all_records_that_remain() -> None:
+    partition = held_by("ada", "bob", "eve")
+    partition.advance_ms(LOCK_MS)
+    partition.deliveries.advance_to_log_start(2)
+    partition.write(succeeded=False)
+    assert partition.write() == [StateBatch(2, 3, AVAILABLE, 1), StateBatch(4, 5, AVAILABLE, 1)]
+
+
+def test_dead_letters_are_archived_only_as_far_as_they_were_written() -> None:
+    partition = held_by("ada", "ada", "ada", has_dead_letter_queue=True)
+    deliveries = partition.deliveries
+    partition.acknowledge(0, 5, REJECT)
+    partition.write()
+    deliveries.archive_dead_letters(deliveries.dead_letters(partition.limits), last_offset=2)
+    assert partition.write() == [StateBatch(0, 1, ARCHIVED, 1), StateBatch(2, 2, ARCHIVED, 1)]
+    assert deliveries.dead_letters(partition.limits) == [DeadLetters(3, 3, 1, True), DeadLetters(4, 5, 1, True)]
+
+
+def test_log_start_offset_does_not_pass_the_first_dead_letter() -> None:
+    partition = held_by("bob", "ada", "ada", has_dead_letter_queue=True)
+    partition.acknowledge(2, 5, REJECT)
+    partition.deliveries.advance_to_log_start(6)
+    assert partition.deliveries.start == 2
+
+
+def test_all_released_records_that_compaction_has_removed_are_archived() -> None:
+    partition = held_by("ada", "bob", "ada")
+    partition.deliveries.release("ada", partition.limits)
+    partition.write()
+    partition.batches = ((6, 7),)
+    assert partition.fetch() == [(6, 7, 1)]
+    assert partition.acknowledge(2, 3, ACCEPT, member="bob") is NONE
+    partition.write()
+    assert partition.deliveries.start == 6

@@ -10,6 +10,9 @@ from unittest.mock import Mock
 import pytest
 
 from blumfeld.broker.api.share_fetch import ShareFetchOperation, run_to_completion
+from blumfeld.broker.share.acquisition import AcquireRequest, LogBatches, acquire
+from blumfeld.broker.share.delivery_state import ACCEPT, Acknowledgement
+from blumfeld.broker.share.in_flight_records import RecordState
 from blumfeld.broker.share.share_partition import SharePartition
 from blumfeld.broker.share.share_partition_manager import SharePartitionManager
 from blumfeld.broker.share.share_session_cache import MemberKey, ShareSession
@@ -30,13 +33,16 @@ class FakeShareCoordinator:
 
     def __init__(self) -> None:
         self.pending: list[tuple[Any, asyncio.Future[Any]]] = []
+        self.stored_batches: list[Any] = []
+        self.changes: list[Any] = []
 
     def read(self, key: Any, leader_epoch: int) -> asyncio.Future[ReadResult]:
         return self._enqueue(
-            ReadResult(partition=0, error_code=0, state_epoch=1, start_offset=0, state_batches=[]),
+            ReadResult(partition=0, error_code=0, state_epoch=1, start_offset=0, state_batches=self.stored_batches),
         )
 
     def write(self, key: Any, change: Any) -> asyncio.Future[WriteResult]:
+        self.changes.append(change)
         return self._enqueue(WriteResult(partition=0, error_code=0))
 
     def _enqueue(self, respond: Any) -> asyncio.Future[Any]:
@@ -170,3 +176,111 @@ async def test_start_offset_below_the_log_start_is_corrected_in_the_stored_state
     shared.partition = Mock(wraps=shared.partition, log_start_offset=log_start)
     await states.respond()
     assert [call.args[1].start_offset for call in states.write.call_args_list] == written
+
+
+class Leader:
+    """Broker 1, which leads two partitions. Member `ada` of the groups `g` and `h` uses one connection for both."""
+
+    CONNECTION = ("PLAINTEXT", 1)
+
+    def __init__(self) -> None:
+        self.world, self.states = FakeCluster(2), FakeShareCoordinator()
+        self.topic_id = self.world.create_topic([1, 2], partitions=2)
+        node = self.world[1]
+        self.sharing = SharePartitionManager(
+            self.world.clock, node.broker.static_config, node.replicas, self.states, None
+        )
+        for group in "gh":
+            self.sharing.sessions.open(MemberKey(group, "ada"), self.CONNECTION)
+            self.sharing.sessions.open(MemberKey(group, "bob"), ("PLAINTEXT", 2))
+
+    async def open(self, group="g", index=0):
+        shared = self.sharing.open(group, self.topic_id, index)
+        await self.settle()
+        return shared
+
+    async def open_all(self):
+        return {f"{group}-{index}": await self.open(group, index) for group in "gh" for index in (0, 1)}
+
+    async def settle(self):
+        while self.states.pending:
+            await self.states.respond()
+
+    def acquire(self, shared, member, first, last):
+        found, request = LogBatches(first, [(first, last)]), AcquireRequest(member, 100, 100)
+        acquired = acquire(shared.deliveries, found, request, self.sharing.limits("g"), shared.now_ms)
+        shared.schedule_lock_expiry()
+        return [(part.first, part.last, part.deliveries) for part in acquired]
+
+
+@pytest.fixture
+async def leader():
+    leader = Leader()
+    yield leader
+    await leader.sharing.stop()
+
+
+async def test_all_stored_batches_are_loaded(leader) -> None:
+    leader.states.stored_batches = [
+        ReadResult.StateBatch(first_offset=0, last_offset=1, delivery_state=RecordState.AVAILABLE, delivery_count=1),
+        ReadResult.StateBatch(first_offset=2, last_offset=3, delivery_state=RecordState.ARCHIVED, delivery_count=1),
+    ]
+    assert leader.acquire(await leader.open(), "ada", 0, 5) == [(0, 1, 2), (4, 5, 1)]
+
+
+async def accept_one_by_one(leader, count):
+    shared = await leader.open()
+    leader.acquire(shared, "ada", 0, count - 1)
+    return [shared.acknowledge("ada", [Acknowledgement(offset, offset, [ACCEPT])]) for offset in range(count)]
+
+
+async def test_acknowledgements_that_arrive_during_a_write_share_the_next_one(leader) -> None:
+    replies = await accept_one_by_one(leader, 3)
+    await leader.states.respond()
+    assert [reply.done() for reply in replies] == [True, False, False]
+    assert [batch.first_offset for batch in leader.states.changes[-1].state_batches] == [1, 2]
+    await leader.states.respond()
+    assert [reply.result() for reply in replies] == [ErrorCode.NONE] * 3
+
+
+async def test_loss_of_leadership_fails_written_and_queued_acknowledgements(leader) -> None:
+    replies = await accept_one_by_one(leader, 3)
+    leader.world.elect(2, [1, 2])
+    assert [reply.result() for reply in replies] == [ErrorCode.NOT_LEADER_OR_FOLLOWER] * 3
+
+
+@pytest.mark.parametrize("leaders", [[2], [2, 1]], ids=["resigned", "skipped an epoch"])
+async def test_change_of_leader_closes_that_partition_in_every_group(leader, leaders) -> None:
+    opened, world = await leader.open_all(), leader.world
+    world.metadata_blocked.add(1)
+    for node_id in leaders:
+        world.elect(node_id, [1, 2])
+    world.metadata_blocked.remove(1)
+    world.publish(1)
+    assert [name for name, shared in opened.items() if shared.error] == ["g-0", "h-0"]
+
+
+async def test_stop_closes_every_share_partition(leader) -> None:
+    opened = await leader.open_all()
+    await leader.sharing.stop()
+    assert {shared.error for shared in opened.values()} == {ErrorCode.NOT_LEADER_OR_FOLLOWER}
+
+
+async def test_closed_connection_releases_its_records_in_every_group_and_partition(leader) -> None:
+    opened = await leader.open_all()
+    for shared in opened.values():
+        leader.acquire(shared, "bob", 0, 0)
+        leader.acquire(shared, "ada", 1, 2)
+    leader.sharing.connection_closed(leader.CONNECTION)
+    await leader.settle()
+    assert {name: shared.deliveries.locked for name, shared in opened.items()} == dict.fromkeys(opened, 1)
+
+
+async def test_locks_expire_in_every_share_partition_in_which_they_are_due(leader) -> None:
+    opened = await leader.open_all()
+    for names in (["g-1", "h-0"], ["g-0"]):
+        for name in names:
+            leader.acquire(opened[name], "ada", 0, 0)
+        leader.world.clock.advance(ms=leader.sharing.limits("g").lock_duration_ms * 2 // 3)
+    leader.sharing.expire()
+    assert [name for name, shared in opened.items() if shared.deliveries.locked] == ["g-0"]

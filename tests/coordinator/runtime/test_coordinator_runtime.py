@@ -325,6 +325,21 @@ async def test_append_errors_map_to_coordinator_errors(setup: Setup, failure: Er
     assert setup.write_error() is told
 
 
+@pytest.mark.parametrize("append_error", [ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.NONE], ids=["rejected", "timed out"])
+async def test_failed_write_fails_every_request_that_it_would_answer(setup: Setup, append_error: ErrorCode) -> None:
+    setup.lead(FakeLog(commits_at_once=False)).error = append_error
+    responses: list[Completion] = []
+
+    def park(_: WordMachine, ticket: Ticket) -> Decision:
+        responses.append(Completion(ticket, answer()))
+        return NOTHING
+
+    replies = [setup.submit(park) for _ in range(2)]
+    setup.runtime.execute(0, lambda machine, _: Decision(machine.write("assignment").records, responses))
+    setup.advance(WRITE_TIMEOUT_MS)
+    assert [reply.result().error_code for reply in replies] == [ErrorCode.COORDINATOR_NOT_AVAILABLE] * 2
+
+
 async def test_commit_timeout_fails_the_request_but_keeps_its_records(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
     early = setup.write("early")

@@ -104,6 +104,12 @@ async def test_open_and_aborted_transactions_supersede_nothing():
     assert await needed(plain, plain, pending, marker(4, ControlType.ABORT), pending) == [1, 2, 3, 4]
 
 
+@pytest.mark.parametrize("kind", [ControlType.ABORT, ControlType.LEADER_CHANGE])
+async def test_all_batches_before_a_control_record_that_is_no_commit_are_replayed(kind):
+    pending = [batch_of(commit(partition), producer_id=4) for partition in (0, 1)]
+    assert await needed(*pending, marker(4, kind), batch_of(commit(0), commit(1))) == [0, 1, 2, 3]
+
+
 async def test_malformed_records_are_left_to_the_replay_to_report():
     good = batch_of(commit())
     for size in (0, 1, 2, 0x7E, 0xFF):
