@@ -13,7 +13,9 @@ from blumfeld.coordinator.group.group_metadata_manager import CLASSIC_HEARTBEAT_
 from blumfeld.coordinator.runtime.replica_log import ReplicaLog
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
+from blumfeld.protocol.messages.delete_groups import DeleteGroupsRequest
 from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
+from blumfeld.protocol.messages.join_group import JoinGroupRequest
 from blumfeld.protocol.messages.list_groups import ListGroupsRequest
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
@@ -22,6 +24,8 @@ from tests.cluster.fake_cluster import TOPIC
 from tests.coordinator.brokers import Brokers
 
 Make = Callable[..., Brokers]
+GROUPS = list("abcdef")
+"""Two groups for each partition of `__consumer_offsets`."""
 
 
 def commit(group_id: str, offset: int, topic: str = TOPIC) -> OffsetCommitRequest:
@@ -156,10 +160,11 @@ async def test_commit_is_rejected_below_min_isr(make_brokers: Make) -> None:
 async def test_offsets_of_a_deleted_topic_are_removed(make_brokers: Make) -> None:
     brokers = make_brokers()
     brokers.world.create_topic([1])
-    await brokers.call(1, commit("g", 5), 8)
+    for group_id in GROUPS:
+        await brokers.call(1, commit(group_id, 5), 8)
     brokers.world.delete_topic()
     brokers.world.create_topic([1])
-    assert await offset_of(brokers, 1) == -1
+    assert {group_id: await offset_of(brokers, 1, group_id) for group_id in GROUPS} == dict.fromkeys(GROUPS, -1)
 
 
 async def test_deleting_the_offsets_topic_removes_its_groups(make_brokers: Make) -> None:
@@ -185,6 +190,34 @@ async def test_dynamic_member_expires_early_after_its_connection_closes(make_bro
         beat = HeartbeatRequest(group_id=group_id, generation_id=1, member_id=member.member_id)
         assert brokers.start(1, beat, 4).error_code == error
     groups.connection_closed(99)
+
+
+async def test_closed_connection_expires_its_members_in_all_groups(make_brokers: Make) -> None:
+    brokers = make_brokers()
+    groups = brokers.groups[1]
+
+    def join(group_id, connection_id):
+        protocols = [JoinGroupRequest.Protocol(name="range", metadata=b"")]
+        request = JoinGroupRequest(
+            group_id=group_id, session_timeout_ms=10_000, member_id="", protocol_type="consumer", protocols=protocols
+        )
+        return brokers.start(1, request, 0, connection_id=connection_id)
+
+    kept = {}
+    for group_id in GROUPS:
+        first, _ = await asyncio.gather(join(group_id, 1), join(group_id, 2))
+        kept[group_id] = [first.member_id]
+    groups.connection_closed(2)
+    brokers.world.clock.advance(ms=501)
+    groups.runtime.expire()
+    assert {name: [member.member_id for member in groups.describe_group(name, 6).members] for name in GROUPS} == kept
+
+
+async def test_every_group_of_a_deletion_gets_a_result(make_brokers: Make) -> None:
+    brokers = make_brokers(2)
+    for node_id, error in ((1, ErrorCode.GROUP_ID_NOT_FOUND), (2, ErrorCode.NOT_COORDINATOR)):
+        response = await brokers.call(node_id, DeleteGroupsRequest(groups_names=GROUPS), 2)
+        assert {result.group_id: result.error_code for result in response.results} == dict.fromkeys(GROUPS, error)
 
 
 def test_advancing_the_clock_expires_sessions_after_a_grace_period() -> None:

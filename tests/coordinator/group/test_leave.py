@@ -124,3 +124,11 @@ def test_failed_leave_write_returns_an_error_and_is_retried() -> None:
     world.append_error = ErrorCode.NONE
     world.advance(1_000)
     assert world.state() == "Empty"
+
+
+def test_eviction_removes_all_members_of_one_group() -> None:
+    world = GroupHarness()
+    world.stable("g", "ada", "bob")
+    world.stable("h", "eve")
+    world.apply_decision(world.machine.evict("g", "a test asked for it", world.now_ms))
+    assert (world.state("g"), world.state("h")) == ("Empty", "Stable")

@@ -214,3 +214,16 @@ def test_a_lone_static_member_may_bring_new_protocols(version: int) -> None:
     world = GroupHarness()
     statics(world, "ada")
     world.join(instance_id="ada", protocols=(*RANGE, ("sticky", b"")), version=version).ok()
+
+
+def test_restart_of_a_static_member_keeps_the_sync_timeout_of_all_others() -> None:
+    world = GroupHarness()
+    members = [world.consumer(name, instance_id=name, rebalance_timeout_ms=1_000) for name in ("ada", "bob", "eve")]
+    for member in members:
+        member.join()
+    world.settle()
+    members[0].apply_join_response()
+    members[0].sync().ok()
+    world.join(instance_id="ada").ok()
+    world.advance(1_000)
+    assert list(world.group().static_members) == ["ada"]

@@ -38,3 +38,13 @@ def test_former_instance_id_fences_others_until_its_member_leaves(epoch: int) ->
 
     ada.leave().ok()
     assert heartbeat(world, **request).error == ErrorCode.UNKNOWN_MEMBER_ID
+
+
+def test_leaving_member_releases_only_its_own_former_instance_id() -> None:
+    world, names = GroupHarness(), ("ada", "bob", "eve")
+    for name in names:
+        Member(world, name, instance_id=f"former-{name}").join().ok()
+        Member(world, name, instance_id=name).join().ok()
+    world.remove("bob").ok()
+    errors = [heartbeat(world, member_id="tom", instance_id=f"former-{name}", member_epoch=1).error for name in names]
+    assert errors == [ErrorCode.FENCED_INSTANCE_ID, ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_INSTANCE_ID]

@@ -10,8 +10,9 @@ from tests.coordinator.group.harness import CapturedResponse, GroupHarness
 class Member:
     """A fake share consumer that tracks its epoch and assignment."""
 
-    def __init__(self, world: GroupHarness, name: str, *topics: str) -> None:
+    def __init__(self, world: GroupHarness, name: str, *topics: str, group_id: str = "g") -> None:
         self.world, self.name, self.topics = world, name, list(topics) or ["orders"]
+        self.group_id = group_id
         self.epoch = 0
         self.owned: dict[bytes, list[int]] = {}
 
@@ -19,7 +20,7 @@ class Member:
         ticket = CapturedResponse()
         if self.epoch == 0:
             fields.setdefault("subscribed_topic_names", self.topics)
-        fields = {"group_id": "g", "member_id": self.name, "member_epoch": self.epoch, **fields}
+        fields = {"group_id": self.group_id, "member_id": self.name, "member_epoch": self.epoch, **fields}
         request = ShareGroupHeartbeatRequest(**fields)
         client = Client("client", "/127.0.0.1")
         self.world.apply_decision(

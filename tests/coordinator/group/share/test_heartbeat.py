@@ -209,3 +209,29 @@ def test_group_that_an_offset_reset_creates_has_equal_epochs(world: GroupHarness
     world.apply_decision(world.machine.share.change_states("g", NO_STATES), CapturedResponse())
     described = world.machine.share.describe("g")
     assert described.assignment_epoch == described.group_epoch == 1
+
+
+def test_each_member_is_described_with_its_own_topics(world: GroupHarness) -> None:
+    world.topics.put("prices", 1)
+    ada, bob = Member(world, "ada", "missing", "orders", "users"), Member(world, "bob", "prices", "users")
+    for member in (ada, bob, ada, bob):
+        member.heartbeat().ok()
+        initialize_states(world)
+    described = world.machine.share.describe("g")
+    assert {
+        member.member_id: {topic.topic_name: topic.partitions for topic in member.assignment.topic_partitions}
+        for member in described.members
+    } == {"ada": {"orders": [0, 1, 2, 3], "users": [0]}, "bob": {"prices": [0], "users": [1]}}
+    assert ada.heartbeat().ok().member_epoch == described.group_epoch, "all partitions are assigned"
+
+
+def test_new_coordinator_removes_all_deleted_topics_from_all_groups(world: GroupHarness) -> None:
+    world.topics.put("prices", 1)
+    Member(world, "ada", "orders", "prices").heartbeat().ok()
+    initialize_states(world)
+    Member(world, "bob", "orders", "users", group_id="h").heartbeat().ok()
+    world.topics.delete("prices")
+    world.topics.delete("users")
+    groups = world.restarted().machine.modern
+    assert [topic.name for topic in groups["g"].states.initialized.values()] == ["orders"]
+    assert [topic.name for topic in groups["h"].states.initializing.values()] == ["orders"]

@@ -66,13 +66,83 @@ def test_internal_topic_with_a_wrong_partition_count_is_reported() -> None:
         topology(subtopology("0", "orders", repartition=("a",))),
         topology(subtopology("0")),
         topology(subtopology("0", "orders", repartition=("a",), sinks=("a",), counts={"a": -1})),
+        topology(subtopology("0", "orders", sinks=("a",)), subtopology("1", repartition=("a", "b"))),
     ],
-    ids=["cycle", "repartition topic without a writer", "no sources", "negative partition count"],
+    ids=[
+        "cycle",
+        "repartition topic without a writer",
+        "no sources",
+        "negative partition count",
+        "one of two without a writer",
+    ],
 )
 def test_unsatisfiable_topology_is_rejected(given: Given) -> None:
     with pytest.raises(RequestRejected) as refused:
         configured(given, orders=4)
     assert refused.value.error is ErrorCode.STREAMS_INVALID_TOPOLOGY
+
+
+WRITERS = (subtopology("0", "users", sinks=("a", "b")), subtopology("1", "orders", sinks=("c", "d")))
+REPARTITIONED = ("a", "b", "c", "d")
+
+
+@pytest.mark.parametrize(
+    ("joined", "fixed", "expected"),
+    [
+        ((), {}, [2, 2, 4, 4]),
+        ((), {"b": 7, "d": 1}, [2, 7, 4, 1]),
+        ((("a", "c"), ("b", "d")), {}, [4, 4, 4, 4]),
+        ((("a", "c"), ("prices", "b", "d")), {}, [4, 3, 4, 3]),
+        ((("a", "b", "d"),), {"b": 1, "d": 1}, [1, 1, 4, 1]),
+    ],
+)
+def test_repartition_topic_follows_its_own_count_then_its_join_then_its_writer(joined, fixed, expected) -> None:
+    reader = subtopology("2", "prices", repartition=REPARTITIONED, joined=joined, counts=fixed)
+    found = configured(topology(*WRITERS, reader), users=2, orders=4, prices=3)
+    assert missing(found) == dict(zip(REPARTITIONED, expected, strict=True))
+    assert found.task_counts == {"0": 2, "1": 4, "2": max(expected)}
+
+
+def test_joined_repartition_topics_need_equal_fixed_counts() -> None:
+    reader = subtopology("2", repartition=REPARTITIONED, joined=(("b", "d"),), counts={"b": 5, "d": 6})
+    problem = configured(topology(*WRITERS, reader), users=2, orders=4).problem
+    assert problem.detail == "Co-partitioned topics have different partition counts: b 5, d 6."
+
+
+def test_partition_counts_pass_through_all_readers_of_a_repartition_topic() -> None:
+    given = topology(
+        *WRITERS,
+        subtopology("2", repartition=("a", "c"), sinks=("e",)),
+        subtopology("3", "prices", repartition=("d",), sinks=("f",)),
+        subtopology("4", repartition=("a",), sinks=("g",)),
+        subtopology("5", repartition=("g", "f", "e")),
+    )
+    found = configured(given, users=2, orders=4, prices=3)
+    assert list(missing(found).items()) == [("a", 2), ("c", 4), ("d", 4), ("e", 4), ("f", 4), ("g", 2)]
+
+
+def test_one_fixed_partition_count_resolves_a_cycle() -> None:
+    cycle = subtopology("1", repartition=("a", "b"), sinks=("a", "b"), counts={"b": 3})
+    assert missing(configured(topology(subtopology("0", "orders"), cycle), orders=4)) == {"a": 3, "b": 3}
+
+
+def test_first_writer_in_the_order_of_a_java_hash_map_sets_the_partition_count() -> None:
+    """The ID "11" is in the first bucket, and "10" in the last."""
+    writers = subtopology("10", "orders", sinks=("a",)), subtopology("11", "users", sinks=("a",))
+    found = configured(topology(*writers, subtopology("2", repartition=("a",))), orders=4, users=2)
+    assert list(found.task_counts.items()) == [("10", 4), ("11", 2), ("2", 2)]
+
+
+def test_missing_source_topics_of_all_subtopologies_are_reported_in_order() -> None:
+    given = topology(subtopology("0", "orders", *"hgfe"), subtopology("1", *"dcba"))
+    assert configured(given, orders=4).problem.detail.startswith("These source topics do not exist: a, b, c")
+
+
+def test_every_index_of_a_copartition_group_must_exist() -> None:
+    part = subtopology("0", "orders", joined=(("orders",),))
+    part.copartition_groups[0].source_topics.append(1)
+    with pytest.raises(RequestRejected, match="invalid topic index"):
+        configured(topology(part), orders=4)
 
 
 def random_topology(random: Random) -> tuple[str, Given, dict[str, int]]:
