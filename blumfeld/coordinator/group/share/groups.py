@@ -282,9 +282,16 @@ class ShareGroups(ModernGroups[ShareGroup]):
         return Decision([records.states(group_id, changed)], responses)
 
     def mark_initialized(self, group_id: str, topics: StateTopics) -> Decision:
-        """Record that the share state of the given partitions is initialized."""
+        """Record that the share state of the given partitions is initialized.
+
+        Topics that were deleted meanwhile are left out. Their partitions would count as unassigned, so heartbeats
+        would keep bumping the group epoch.
+        """
         group = self.group(group_id)
-        return NOTHING if group is None else self.change_states(group_id, states.mark_initialized(group.states, topics))
+        if group is None:
+            return NOTHING
+        existing = {i: topic for i, topic in topics.items() if self._shard.metadata.topic_by_id(i) is not None}
+        return self.change_states(group_id, states.mark_initialized(group.states, existing))
 
     def remove_missing_topics(self) -> Decision:
         """Remove topics that no longer exist from each share group's list of partitions that have share state.

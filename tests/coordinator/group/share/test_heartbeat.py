@@ -235,3 +235,19 @@ def test_new_coordinator_removes_all_deleted_topics_from_all_groups(world: Group
     groups = world.restarted().machine.modern
     assert [topic.name for topic in groups["g"].states.initialized.values()] == ["orders"]
     assert [topic.name for topic in groups["h"].states.initializing.values()] == ["orders"]
+
+
+@pytest.mark.parametrize("is_recreated", [False, True])
+def test_group_becomes_stable_if_a_topic_is_deleted_during_its_initialization(world, is_recreated) -> None:
+    ada = Member(world, "ada", "orders", "users")
+    ada.heartbeat().ok()
+    in_flight, deleted_id = world.machine.modern["g"].states.initializing, world.topics.topic("orders").id
+    world.topics.delete("orders")
+    world.apply_decision(world.machine.on_share_topics_deleted({deleted_id}))
+    if is_recreated:
+        world.topics.put("orders", 1)
+    world.apply_decision(world.machine.share.mark_initialized("g", in_flight))
+    ada.heartbeat().ok()
+    assert ada.assignment == {"users": [0, 1]}
+    epoch = ada.epoch
+    assert ada.heartbeat().ok().member_epoch == epoch
