@@ -129,8 +129,7 @@ class Admission:
         self._channel.accepts = self._accepts
 
     def _other_voters(self) -> list[Endpoint]:
-        others = [voter.endpoints for voter in self._outline.voters if voter.id != self._key.id and voter.endpoints]
-        return [next((end for end in ends if end.name == self._listener), ends[0]) for ends in others]
+        return list(self._outline.voters.peers_of(self._key.id, self._listener).values())
 
     async def _accepts(self, endpoint: Endpoint, response: Response) -> bool:
         directory = self._storage.directory

@@ -23,6 +23,7 @@ def lacks_quorum(states, voter_ids, *, has_leader_contact=False, restriction=Non
         has_leader_contact=has_leader_contact,
         vote_restriction=lambda: restriction,
         _key=ReplicaKey(OWN_ID),
+        _listener="CONTROLLER",
         _bootstrap=ends[1:],
         _channel=SimpleNamespace(
             last_errors={("host", n): "refused" if state == FAILS else None for n, state in tried}

@@ -52,7 +52,7 @@ from blumfeld.cluster.raft.core.roles import (
     Unattached,
     VoteTally,
 )
-from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter
+from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, pick_endpoint
 from blumfeld.cluster.raft.eligibility import Eligibility
 from blumfeld.cluster.raft.io.marker_files import START
 from blumfeld.cluster.raft.listener import LeaderAndEpoch, OffsetAndEpoch
@@ -327,7 +327,7 @@ class RaftCore:
 
         If no endpoint matches, return the first one.
         """
-        return next((end for end in endpoints if end.name == self.listener), endpoints[0])
+        return pick_endpoint(endpoints, self.listener)
 
     def discover_leader(self) -> None:
         """Send a fetch to a random voter or bootstrap server to discover the leader.

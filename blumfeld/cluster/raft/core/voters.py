@@ -31,6 +31,11 @@ class Endpoint(NamedTuple):
     port: int
 
 
+def pick_endpoint(endpoints: tuple[Endpoint, ...], listener: str) -> Endpoint:
+    """Return the endpoint of `listener`, or the first endpoint if none matches."""
+    return next((end for end in endpoints if end.name == listener), endpoints[0])
+
+
 class Voter(NamedTuple):
     """One voter: its key, its controller endpoints and the kraft.version range it supports."""
 
@@ -88,6 +93,11 @@ class VoterSet:
 
     def get(self, node_id: int) -> Voter | None:
         return self._voters.get(node_id)
+
+    def peers_of(self, node_id: int, listener: str) -> dict[int, Endpoint]:
+        """Return the endpoint at which a node that uses `listener` reaches each other voter, by voter id."""
+        others = (voter for voter in self if voter.id != node_id and voter.endpoints)
+        return {voter.id: pick_endpoint(voter.endpoints, listener) for voter in others}
 
     def is_only(self, key: ReplicaKey) -> bool:
         """Return whether the replica is the only voter."""
