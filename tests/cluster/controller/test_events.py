@@ -98,3 +98,26 @@ async def test_a_new_controller_reports_a_replaced_disk(caplog: pytest.LogCaptur
     cluster.elect_unclean()
     log.close()
     assert "Unclean leader election for 1 partition" in caplog.text
+
+
+async def test_offline_partitions_are_grouped_by_the_brokers_that_they_need(caplog: pytest.LogCaptureFixture) -> None:
+    cluster = Logged(replicas=(2, 1), partitions=2).with_topic("users", assignments=[[3], [2]])
+    cluster.kill(1, 2)
+    log = cluster.watch()
+    await until(lambda: caplog.messages)
+    log.close()
+    assert caplog.messages == [
+        "2 partitions offline (orders-0, orders-1): no replica is on a running broker. Start brokers 1, 2.",
+        "1 partition offline (users-1): no replica is on a running broker. Start broker 2.",
+    ]
+
+
+async def test_an_election_is_unclean_if_one_absent_replica_is_a_candidate(caplog: pytest.LogCaptureFixture) -> None:
+    cluster = Logged()
+    cluster.kill(1)  # Broker 1 leaves the ISR under a live leader, so it is no candidate.
+    cluster.kill(2, 3)
+    cluster.start(3, SHORT)
+    log = cluster.watch()
+    cluster.elect_unclean()
+    log.close()
+    assert "Unclean leader election for 1 partition" in caplog.text

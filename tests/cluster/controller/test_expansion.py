@@ -11,11 +11,13 @@ from blumfeld.cluster.controller.default_replication import (
     TARGET_MIN_ISR,
     ReplicationDefaults,
 )
+from blumfeld.cluster.controller.expansion import Expansion
 from blumfeld.config.kafka_config import load
 from blumfeld.config.topics import MIN_ISR
 from blumfeld.coordinator.runtime.internal_topic import replication_of
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
+from blumfeld.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from tests.cluster.controller.harness import Controller
 from tests.cluster.controller.requests import reassign
@@ -146,3 +148,44 @@ def test_alter_configs_neither_removes_nor_sets_the_targets(name: str, error: Er
     assert controller.send(AlterConfigsRequest(resources=[change])).responses[0].error_code == error
     join(controller, 2, 3)
     assert controller.partition("t").replicas == (1, 2, 3)
+
+
+def expanding(controller: Controller, name: str, factor: int, assignments: list[list[int]]) -> None:
+    """Create a topic that is below its target replication factor."""
+    controller.with_topic(name, assignments=assignments, configs={TARGET_FACTOR: str(factor)})
+
+
+def replicas(controller: Controller, name: str) -> list[tuple[int, ...]]:
+    return [partition.replicas for partition in controller.image.topics.get(name).partitions.values()]
+
+
+def test_one_step_gives_new_replicas_to_the_least_used_brokers_of_each_topic() -> None:
+    controller = durable(1, 2, 3)
+    expanding(controller, "a", 2, [[1], [2]])
+    expanding(controller, "b", 2, [[1]] * 4)
+    controller.apply(Expansion().expand(controller.turn()))
+    assert replicas(controller, "a") == [(1, 3), (2, 1)]
+    assert replicas(controller, "b") == [(1, 2), (1, 3), (1, 2), (1, 3)]
+
+
+@pytest.mark.parametrize(("offline", "online"), [(0, 1), (1, 0)])
+def test_an_offline_partition_expands_later_than_the_others(offline: int, online: int) -> None:
+    controller = durable(0, 1, 2)
+    expanding(controller, "t", 2, [[0], [1]])
+    controller.fence(offline)
+    controller.advance_time(0.1)
+    assert controller.alter_isr("t", [online, 2], online).error_code == ErrorCode.NONE
+    controller.advance_time(0.1)
+    assert replicas(controller, "t")[offline] == (offline,)
+    controller.unfence(offline)
+    controller.advance_time(0.1)
+    assert replicas(controller, "t")[offline] == (offline, online)
+
+
+def test_one_request_ends_the_expansion_of_several_topics() -> None:
+    controller, kind = durable(1, 2), AlterPartitionReassignmentsRequest.Topic
+    for name in "abc":
+        expanding(controller, name, 3, [[1, 2]])
+    topics = [kind(name=name, partitions=[kind.Partition(partition_index=0, replicas=[1])]) for name in "ac"]
+    controller.send(AlterPartitionReassignmentsRequest(topics=topics))
+    assert [name for name in "abc" if TARGET_FACTOR in controller.image.configs.of_topic(name)] == ["b"]

@@ -168,3 +168,18 @@ def test_bootstrap_records_match_apache_kafka_4_4() -> None:
         activation_records(EMPTY_IMAGE, in_transaction=False, first=feature_records({"metadata.version": 34}))
     assert activation_records(Controller().image, in_transaction=False) == []
     assert isinstance(activation_records(Controller().image, in_transaction=True)[0], AbortTransactionRecord)
+
+
+def test_every_voter_must_support_a_new_level() -> None:
+    controller = Controller(voter_ids=(7, 8, 9)).with_brokers(1)
+    upgrade = ("metadata.version", 30, UPGRADE)
+    assert "controller 7 has not registered" in str(update(controller, upgrade)[1])
+    register_controller(controller, 7, (7, 33))
+    register_controller(controller, 8, (7, 29))
+    assert "Controller 8 only supports versions 7-29" in str(update(controller, upgrade)[1])
+
+
+def test_every_bootstrap_level_must_be_supported() -> None:
+    first = feature_records({"metadata.version": 25, "group.version": 9})
+    with pytest.raises(UnsupportedFeature, match=r"group\.version"):
+        activation_records(EMPTY_IMAGE, in_transaction=False, first=first)

@@ -13,7 +13,7 @@ from blumfeld.config.topics import MIN_ISR
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from tests.cluster.controller.harness import AT_KAFKA_4_0, CLUSTER_ID, Controller
-from tests.cluster.controller.requests import BROKER, SET, change
+from tests.cluster.controller.requests import BROKER, SET, TOPIC, UPGRADE, change, update
 
 COMBINED = "process.roles=broker,controller"
 with_and_without_elr = pytest.mark.parametrize("levels", [default_levels(), AT_KAFKA_4_0], ids=["elr", "no-elr"])
@@ -87,3 +87,24 @@ def test_a_full_alter_configs_that_repeats_the_default_does_not_keep_it(levels, 
     assert controller.send(request).responses[0].error_code == ErrorCode.NONE
     assert min_isr(controller) == int(value)
     assert min_isr(controller.with_brokers(2)) == expected
+
+
+def test_enabling_elr_removes_the_value_of_every_broker_but_of_no_topic() -> None:
+    controller = Controller().with_brokers(1, 2).with_topic("t", configs={MIN_ISR: "2"})
+    for broker in "12":
+        assert change(controller, BROKER, broker, (MIN_ISR, SET, "3"))[0] is ErrorCode.NONE
+    update(controller, ("eligible.leader.replicas.version", 1, UPGRADE))
+    values = {resource.name: configs[MIN_ISR] for resource, configs in controller.image.configs.resources.items()}
+    assert values == {"t": "2", "": "1"}
+
+
+@pytest.mark.parametrize(("changed", "keeps_elr"), [(["a", "c"], {"b"}), (["a", ""], set())])
+def test_a_new_value_clears_the_elr_of_every_affected_partition(changed: list[str], keeps_elr: set[str]) -> None:
+    controller, kind = new_cluster(default_levels()).with_brokers(2), AlterConfigsRequest.Resource
+    for name in "abc":
+        controller.with_topic(name, assignments=[[2, 1]] * 2)
+    controller.fence(2)
+    configs = [kind.Config(name=MIN_ISR, value="1")]
+    resources = [kind(resource_type=TOPIC if name else BROKER, resource_name=name, configs=configs) for name in changed]
+    controller.send(AlterConfigsRequest(resources=resources))
+    assert {name for name in "abc" for index in range(2) if controller.partition(name, index).elr} == keeps_elr

@@ -26,6 +26,7 @@ from blumfeld.protocol.messages.list_partition_reassignments import ListPartitio
 from blumfeld.protocol.messages.metadata_log import BeginTransactionRecord, NoOpRecord, encode_metadata_record
 from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
 from blumfeld.protocol.schema import Record
+from blumfeld.rpc import node_client
 from tests.cluster.controller.harness import new_topic, uuid
 from tests.cluster.controller.quorum_harness import Harness
 from tests.helpers.waiting import until
@@ -128,10 +129,12 @@ async def test_once_all_is_committed_the_image_is_shared_with_the_loader(harness
 
 async def test_losing_leadership_fails_pending_requests_and_drops_uncommitted_state(harness: Harness) -> None:
     await harness.active().with_broker()
-    creating = harness.create("orders")
+    pending = {name: harness.create(name) for name in ("orders", "users")}
     await asyncio.sleep(0)
     harness.quorum.depose(2)
-    assert (await creating).topics[0].error_code == ErrorCode.NOT_CONTROLLER
+    for name, creating in pending.items():
+        await until(creating.done)
+        assert {topic.name: topic.error_code for topic in creating.result().topics} == {name: ErrorCode.NOT_CONTROLLER}
     assert not harness.controller.is_active
     harness.quorum.elect(3)
     assert "orders" not in harness.controller.image.topics.ids
@@ -404,3 +407,15 @@ async def test_producer_ids_are_not_handed_out_before_their_record_is_committed(
     harness.quorum.depose(2)  # The next controller allocates the same block.
     assert (await allocating).error_code == ErrorCode.NOT_CONTROLLER
     await harness.controller.stop()
+
+
+async def test_every_inherited_broker_is_probed_until_the_controller_resigns(harness: Harness, monkeypatch) -> None:
+    probes: dict[int, asyncio.Future[None]] = {}
+    monkeypatch.setattr(node_client, "probe", lambda env, host, port: probes.setdefault(port, asyncio.Future()))
+    await harness.active().with_broker(1, port=9001)
+    await harness.with_broker(2, port=9002)
+    harness.quorum.depose(2)
+    harness.quorum.elect(3)
+    await until(lambda: len(probes) == 2)
+    harness.quorum.depose(4)
+    assert {port for port, probe in probes.items() if probe.cancelled()} == {9001, 9002}

@@ -93,3 +93,12 @@ async def test_metadata_that_arrives_after_the_stop_sends_nothing() -> None:
     harness.publish()
     await harness.settle()
     assert harness.sent == 0
+
+
+def test_all_listeners_and_features_are_registered() -> None:
+    listeners = [Endpoint("CONTROLLER", "inside", 1), Endpoint("SECURE", "outside", 2, 1)]
+    controller = Controller()
+    controller.send(controller_registration(8, uuid(8), listeners, SUPPORTED_FEATURES))
+    registration = controller.image.cluster.controllers[8]
+    assert list(registration.listeners.values()) == listeners
+    assert registration.features == SUPPORTED_FEATURES

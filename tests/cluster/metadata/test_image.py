@@ -6,12 +6,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from blumfeld.cluster.metadata.cluster import BrokerRegistration, ControllerRegistration, Endpoint, VersionRange
 from blumfeld.cluster.metadata.delta import MetadataDelta, difference
 from blumfeld.cluster.metadata.features import default_levels
 from blumfeld.cluster.metadata.image import EMPTY_IMAGE, MetadataImage
 from blumfeld.cluster.metadata.versions import encode_record
 from blumfeld.protocol.messages.metadata_log import (
     AccessControlEntryRecord,
+    ClearElrRecord,
     ClientQuotaRecord,
     ConfigRecord,
     DelegationTokenRecord,
@@ -214,3 +216,39 @@ def test_snapshot_keeps_eligible_leader_replicas() -> None:
     assert partition is not None
     assert (partition.elr, partition.last_known_elr) == ((2,), (1,))
     check_round_trip(image)
+
+
+def numbered_image(*numbers: int) -> MetadataImage:
+    """Return an image with a broker, a controller, a topic and a quota entity per number. Each has two of its parts."""
+    records: list[Record] = [FeatureLevelRecord(name=f"feature-{n}", feature_level=n) for n in numbers]
+    for n in numbers:
+        listeners = {"A": Endpoint("A", "inside", n), "B": Endpoint("B", "outside", n)}
+        features = {"a": VersionRange(0, n), "b": VersionRange(1, n)}
+        broker = BrokerRegistration(n, n, uuid(n), listeners, features, None, False, False, (uuid(n),), None)
+        controller = ControllerRegistration(n, uuid(n), listeners, features, False)
+        assert BrokerRegistration.from_record(broker.to_record()) == broker
+        assert ControllerRegistration.from_record(controller.to_record()) == controller
+        records += [broker.to_record(), controller.to_record(), TopicRecord(name=f"topic-{n}", topic_id=uuid(n))]
+        entity = [ClientQuotaRecord.Entity(entity_type=kind, entity_name=str(n)) for kind in ("user", "client-id")]
+        for index, key in enumerate("ab"):
+            records += [
+                partition_record(uuid(n), index, [n, 9], isr=[n], eligible_leader_replicas=[9]),
+                ConfigRecord(resource_type=2, resource_name=f"topic-{n}", name=key, value=str(index)),
+                ClientQuotaRecord(entity=entity, key=key, value=n + index, remove=False),
+            ]
+    return replayed(records)
+
+
+def test_a_snapshot_keeps_every_part_of_every_entity() -> None:
+    check_round_trip(numbered_image(1, 2))
+
+
+def test_the_difference_of_two_images_has_every_addition_and_removal() -> None:
+    check_difference(numbered_image(1, 2, 3), numbered_image(1, 4, 5))
+
+
+def test_clearing_all_elrs_continues_after_a_deleted_topic() -> None:
+    delta = MetadataDelta(numbered_image(1, 2, 3))
+    image = delta.replay_all([RemoveTopicRecord(topic_id=uuid(1)), ClearElrRecord(topic_name="")]).apply(99, 1)
+    elrs = {topic.name: [p.elr for p in topic.partitions.values()] for topic in image.topics.by_id.values()}
+    assert elrs == {"topic-2": [(), ()], "topic-3": [(), ()]}

@@ -2,10 +2,46 @@
 
 from types import SimpleNamespace
 
+import pytest
+
+from blumfeld.cluster.raft.core.log_outline import LogOutline
+from blumfeld.cluster.raft.core.messages import FetchResponse
 from blumfeld.cluster.raft.core.voters import VoterSet
-from blumfeld.cluster.raft.history import HistoryChecker
+from blumfeld.cluster.raft.history import HistoryChecker, Verdict
+from blumfeld.cluster.raft.listener import OffsetAndEpoch
+from blumfeld.protocol.errors import ErrorCode
+from tests.cluster.raft.quorum import endpoint_of, voters_of
 
 
 async def test_a_log_whose_voters_are_unknown_has_not_diverged():
     checker = HistoryChecker(SimpleNamespace(voters=VoterSet(())), read_batch=None, fetch=None)
     assert await checker.check_quorum([], []) is None
+
+
+@pytest.mark.parametrize(("leader_epoch", "offset"), [(3, 7), (2, 6), (1, 5)])
+async def test_logs_are_compared_at_the_newest_snapshot_that_the_leader_can_know(leader_epoch, offset):
+    snapshots = [OffsetAndEpoch(5, 1), OffsetAndEpoch(6, 2), OffsetAndEpoch(7, 3)]
+    log = LogOutline(start_offset=5, end_offset=7, epochs=[(2, 5), (3, 6)], snapshots=snapshots)
+    requests = []
+
+    async def fetch(endpoint, request):
+        requests.append(request)
+        return FetchResponse(ErrorCode.NONE, leader_epoch, 2)
+
+    checker = HistoryChecker(log, lambda offset: SimpleNamespace(last_offset=offset), fetch)
+    assert await checker.check_quorum([endpoint_of(2)], []) is Verdict.COMPATIBLE
+    assert requests[-1].offset == offset
+
+
+@pytest.mark.parametrize(
+    ("diverged", "verdict"), [({2}, Verdict.COMPATIBLE), ({3}, Verdict.COMPATIBLE), ({2, 3}, Verdict.DIVERGED)]
+)
+async def test_a_log_has_diverged_only_if_a_majority_conflicts_with_it(diverged, verdict):
+    log = LogOutline(start_offset=5, end_offset=5, snapshots=[OffsetAndEpoch(5, 1)], voters=voters_of(1, 2, 3))
+    peers = {endpoint_of(node_id): node_id for node_id in (2, 3)}
+
+    async def fetch(endpoint, request):
+        diverging = OffsetAndEpoch(1, 1) if peers[endpoint] in diverged else None
+        return FetchResponse(ErrorCode.NONE, 2, peers[endpoint], diverging=diverging)
+
+    assert await HistoryChecker(log, read_batch=None, fetch=fetch).check_quorum(peers, []) is verdict

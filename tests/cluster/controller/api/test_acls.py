@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from blumfeld.cluster.controller.api.acls import all_deleted, any_missing
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_acls import CreateAclsRequest
 from blumfeld.protocol.messages.delete_acls import DeleteAclsRequest
@@ -134,3 +135,40 @@ def test_acl_changes_fail_without_an_authorizer() -> None:
     assert create(controller, acl(), acl("User:bob")) == [ErrorCode.SECURITY_DISABLED] * 2
     [result] = controller.send(DeleteAclsRequest(filters=[wanted()])).filter_results
     assert result.error_code == ErrorCode.SECURITY_DISABLED
+
+
+def test_every_filter_deletes_its_own_acls() -> None:
+    controller = controller_with(acl(name="a"), acl(name="b"), acl(name="c"))
+    controller.send(DeleteAclsRequest(filters=[wanted(resource_name_filter=name) for name in "ac"]))
+    assert names(controller) == {("User:alice", "b")}
+
+
+def test_only_the_missing_acls_of_several_principals_are_created() -> None:
+    existing = [acl(), acl("User:bob")]
+    controller, requested = controller_with(*existing), [*existing, acl("User:carol")]
+    assert not any_missing(controller.image.security.acls, existing)
+    assert any_missing(controller.image.security.acls, requested)
+    create(controller, *requested)
+    assert [record.principal for record in controller.written] == ["User:carol"]
+
+
+def test_a_deletion_is_complete_only_when_none_of_its_acls_remains() -> None:
+    controller = controller_with(acl(), acl("User:bob"))
+    before = controller.image.security.acls
+    [result] = controller.send(DeleteAclsRequest(filters=[wanted()])).filter_results
+    assert all_deleted(controller.image.security.acls, result.matching_acls)
+    for acl_id, remaining in before.items():
+        assert not all_deleted({acl_id: remaining}, result.matching_acls), remaining.principal
+
+
+def test_a_missing_authorizer_is_reported_for_every_item() -> None:
+    controller, disabled = controller_with(has_authorizer=False), [ErrorCode.SECURITY_DISABLED] * 2
+    assert create(controller, acl(), acl("User:bob")) == disabled
+    response = controller.send(DeleteAclsRequest(filters=[wanted(), wanted(host_filter="*")]))
+    assert [result.error_code for result in response.filter_results] == disabled
+
+
+@pytest.mark.parametrize("field", ["resource_type_filter", "pattern_type_filter", "operation", "permission_type"])
+def test_every_code_of_a_filter_is_validated(field: str) -> None:
+    [result] = controller_with(acl()).send(DeleteAclsRequest(filters=[wanted(**{field: 0})])).filter_results
+    assert result.error_code == INVALID

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from blumfeld.cluster.controller.default_replication import TARGET_FACTOR
 from blumfeld.cluster.metadata.configs import ConfigResource
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
@@ -213,3 +214,42 @@ def test_stored_config_that_was_removed_is_ignored(controller: Controller, kind:
     assert error, "a request still cannot set it"
     change(controller, kind, "orders", (removed, DELETE, None))
     assert controller.image.configs.of(resource) == {valid: "50000"}
+
+
+def test_several_list_members_are_appended_and_subtracted(controller: Controller) -> None:
+    key = "leader.replication.throttled.replicas"
+    for operation, value, expected in (
+        (APPEND, "0:1,0:2", "0:1,0:2"),
+        (APPEND, "0:2,1:1,1:2", "0:1,0:2,1:1,1:2"),
+        (SUBTRACT, "9:9,0:1,1:2", "0:2,1:1"),
+    ):
+        change(controller, TOPIC, "orders", (key, operation, value))
+        assert controller.image.configs.of_topic("orders")[key] == expected
+
+
+@pytest.mark.parametrize(
+    ("kind", "key", "value", "message"),
+    [
+        (TOPIC, "unknown", "1", "Unknown topic config name: unknown"),
+        (TOPIC, TARGET_FACTOR, "1", "Unknown topic config name"),
+        (TOPIC, "segment.ms", "soon", "Invalid value soon"),
+        pytest.param(TOPIC, "segment.ms", "1" * 40_000, "maximum value size", id="too long"),
+        (TOPIC, "cleanup.policy", "compact,shred", "Invalid value shred"),
+        (TOPIC, "leader.replication.throttled.replicas", "0:1,x", "must be the literal"),
+        (GROUP, "unknown", "1", "Unknown group config name: unknown"),
+        (GROUP, "share.session.timeout.ms", "1", "share.session.timeout.ms must be greater than or equal"),
+        (CLIENT_METRICS, "unknown", "1", "Unknown client metrics configuration: unknown"),
+        (CLIENT_METRICS, "match", "client_id=a,unknown=b", "Illegal client matching pattern: unknown=b"),
+    ],
+)
+def test_an_invalid_config_is_found_after_a_valid_one(controller: Controller, kind, key, value, message) -> None:
+    valid = {TOPIC: "retention.ms", GROUP: "consumer.session.timeout.ms", CLIENT_METRICS: "interval.ms"}[kind]
+    assert message in str(change(controller, kind, "orders", (valid, SET, "50000"), (key, SET, value))[1])
+    assert controller.written == []
+
+
+@pytest.mark.parametrize("kind", ["consumer", "share", "streams"])
+def test_the_session_timeout_of_each_group_type_exceeds_its_heartbeat_interval(kind: str) -> None:
+    controller = Controller({f"group.{kind}.min.session.timeout.ms": "5000"})
+    _, message = change(controller, GROUP, "g", (f"{kind}.session.timeout.ms", SET, "5000"))
+    assert message == f"{kind}.session.timeout.ms must be greater than {kind}.heartbeat.interval.ms"

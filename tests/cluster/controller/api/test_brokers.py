@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+from blumfeld.cluster.controller.api.brokers import fence_expired_broker
+from blumfeld.cluster.controller.api.elections import PartitionScan
 from blumfeld.cluster.controller.periodic import PeriodicTasks
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.broker_registration import BrokerRegistrationRequest
@@ -534,3 +536,26 @@ def test_unregistered_broker_is_removed_from_the_image_and_every_isr(controller:
     response = controller.send(UnregisterBrokerRequest(broker_id=1))
     assert response.error_code == ErrorCode.BROKER_ID_NOT_REGISTERED
     assert response.error_message == "Broker ID 1 is not currently registered"
+
+
+def test_expired_brokers_are_fenced_in_the_order_of_their_deadlines() -> None:
+    controller = Controller().with_brokers(1, 2, 3)
+    controller.fence(1)  # Its session expires first, and needs no record.
+    for broker_id in (3, 2):
+        controller.now += 1
+        controller.heartbeat(broker_id)
+    controller.now += controller.settings.session_timeout_s
+    for expected in ([1, 3], [1, 2, 3]):
+        controller.apply(fence_expired_broker(controller.turn(), PartitionScan()))
+        assert list(filter(controller.is_fenced, (1, 2, 3))) == expected
+
+
+@pytest.mark.parametrize("second", [bytes(16), uuid(1002)], ids=["reserved", "of broker 2"])
+def test_every_directory_of_a_registration_is_validated(second: bytes) -> None:
+    response = Controller().with_brokers(1, 2).register(3, log_dirs=[uuid(1003), second])
+    assert response.error_code == ErrorCode.INVALID_REGISTRATION
+
+
+def test_a_broker_must_support_every_finalized_feature() -> None:
+    controller = Controller(levels={"metadata.version": 25, "group.version": 1})
+    assert controller.register(1, features={"metadata.version": (7, 33)}).error_code == ErrorCode.UNSUPPORTED_VERSION

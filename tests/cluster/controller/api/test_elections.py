@@ -10,7 +10,7 @@ from blumfeld.cluster.metadata.topics import NO_LEADER_CHANGE
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.delete_topics import DeleteTopicsRequest
 from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
-from tests.cluster.controller.harness import Controller
+from tests.cluster.controller.harness import Controller, uuid
 from tests.cluster.controller.requests import PREFERRED, UNCLEAN, elect, set_topic_config
 
 
@@ -215,3 +215,14 @@ def test_partition_cursor_tolerates_changed_and_deleted_partitions() -> None:
     assert take() == []
     assert not places.has_more
     assert take() == [("a", 0)]
+
+
+def test_recreated_partitions_are_spread_over_the_directories_that_are_not_cordoned() -> None:
+    controller = Controller(levels={"metadata.version": 30}).with_brokers(1).with_topic("orders", 2, 1)
+    controller.heartbeat(1, want_fence=True)
+    controller.sessions.remove(1)
+    cordoned, *usable = new_disks = [uuid(11), uuid(12), uuid(13)]
+    controller.register(1, incarnation=uuid(50), log_dirs=new_disks)
+    controller.heartbeat(1, cordoned_log_dirs=[cordoned])
+    elect(controller, UNCLEAN)
+    assert [controller.partition("orders", index).directory(1) for index in range(2)] == usable

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from blumfeld.cluster.controller.error_responses import error_response
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
 from tests.cluster.controller.harness import Controller
@@ -55,6 +56,7 @@ def test_user_has_one_credential_per_mechanism() -> None:
         ([drop("known", SHA_512)], {"known": ErrorCode.RESOURCE_NOT_FOUND}),
         ([put("a"), put("a", SHA_512), put("b")], {"a": TWICE, "b": NONE}),
         ([put("a"), put("a"), put("a")], {"a": TWICE}),
+        ([put("a"), put("a"), put("a"), put("b"), put("b"), put("c")], {"a": TWICE, "b": TWICE, "c": NONE}),
         ([drop("known"), put("known")], {"known": TWICE}),
     ],
 )
@@ -65,3 +67,10 @@ def test_rejected_alterations_change_nothing(changes: list[Any], codes: dict[str
     assert change(controller, *changes) == codes
     done = {(c.name, c.mechanism) for c in changes if codes[c.name] == NONE}
     assert set(controller.image.security.scram) == before | done
+
+
+def test_an_error_of_the_whole_request_is_reported_once_per_user() -> None:
+    request = AlterUserScramCredentialsRequest(deletions=[drop("a")], upsertions=[put("a"), put("b")])
+    results = error_response(request, ErrorCode.NOT_CONTROLLER).results
+    assert [result.user for result in results] == ["a", "b"]
+    assert {result.error_code for result in results} == {ErrorCode.NOT_CONTROLLER}

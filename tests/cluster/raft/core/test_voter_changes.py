@@ -41,6 +41,7 @@ def test_changed_follower_endpoints_reach_every_node(quorum: Quorum) -> None:
         ({"key": key_of(9)}, ErrorCode.VOTER_NOT_FOUND),
         ({"key": ReplicaKey(2)}, ErrorCode.INVALID_REQUEST),
         ({"key": ReplicaKey(-1, key_of(2).directory_id)}, ErrorCode.INVALID_REQUEST),
+        ({"endpoints": MOVED[::-1]}, ErrorCode.NONE),
         ({"endpoints": ()}, ErrorCode.INVALID_REQUEST),
         ({"endpoints": (Endpoint(f"NOT {LISTENER}", "host-2", 1),)}, ErrorCode.INVALID_REQUEST),
         ({"min_version": 2, "max_version": 3}, ErrorCode.INVALID_REQUEST),

@@ -13,19 +13,21 @@ from blumfeld.cluster.raft.io.batches import data_batch
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.cluster.raft.rpc import apis
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.api_versions import ApiVersionsResponse
 from blumfeld.protocol.messages.fetch import FetchRequest
 from blumfeld.protocol.schema import UnsupportedFieldError
 from tests.cluster.raft.quorum import key_of
 
 CLUSTER = "cluster"
 ENDPOINTS = (Endpoint("CONTROLLER", "host", 9093),)
+TWO_LISTENERS = (*ENDPOINTS, Endpoint("SECURE", "host", 40000))
 REQUESTS: list[Any] = [
     core.VoteRequest(3, key_of(1), 10, 2, True, key_of(2)),
     core.BeginQuorumEpochRequest(3, 1, ENDPOINTS, key_of(2)),
     core.EndQuorumEpochRequest(3, 1, ENDPOINTS, (key_of(2), key_of(3))),
     core.FetchRequest(3, key_of(1), 10, 2, 500, 1000, 9),
     core.FetchSnapshotRequest(3, key_of(1), OffsetAndEpoch(10, 2), 5, 1000),
-    core.UpdateVoterRequest(3, Voter(key_of(1), (*ENDPOINTS, Endpoint("SECURE", "host", 40000)))),
+    core.UpdateVoterRequest(3, Voter(key_of(1), TWO_LISTENERS)),
 ]
 RECORDS = data_batch(BatchInfo(10, 11, 3), [b"a", b"b"], timestamp_ms=1)
 RESPONSES: list[Any] = [
@@ -175,3 +177,32 @@ def test_corrupt_batches_are_dropped() -> None:
     response = response._replace(records=bytes(damaged[len(RECORDS) :]))
     read = apis.read_response(over_the_wire(apis.write_response(message, response, 18), 18), "CONTROLLER")
     assert read.error == ErrorCode.CORRUPT_MESSAGE
+
+
+@pytest.mark.parametrize(
+    "request_",
+    [
+        core.BeginQuorumEpochRequest(3, 1, TWO_LISTENERS, key_of(2)),
+        core.EndQuorumEpochRequest(3, 1, TWO_LISTENERS, (key_of(2),)),
+        core.AddVoterRequest(Voter(key_of(1), TWO_LISTENERS), True),
+    ],
+    ids=lambda request: type(request).__name__,
+)
+def test_requests_carry_every_listener(request_: Any) -> None:
+    message = apis.write_request(request_, CLUSTER)
+    assert apis.read_request(over_the_wire(message, type(message).VERSIONS.high), CLUSTER) == request_
+
+
+def test_the_leader_is_found_among_the_nodes_of_a_response() -> None:
+    response: Any = apis.write_response(apis.write_request(REQUESTS[0], CLUSTER), RESPONSES[0], 1)
+    response.node_endpoints.insert(0, response.NodeEndpoint(node_id=2, host="follower", port=1))
+    assert apis.read_response(response, "CONTROLLER").endpoints == ENDPOINTS
+
+
+def test_kraft_version_is_found_among_the_features_of_a_node() -> None:
+    features = [
+        ApiVersionsResponse.SupportedFeature(name="metadata.version", min_version=7, max_version=33),
+        ApiVersionsResponse.SupportedFeature(name="kraft.version", min_version=0, max_version=1),
+    ]
+    read = apis.read_response(ApiVersionsResponse(error_code=0, api_keys=[], supported_features=features), "CONTROLLER")
+    assert read == core.VersionsResponse(ErrorCode.NONE, min_version=0, max_version=1)
