@@ -11,7 +11,7 @@ import time
 
 from tests.mutants import SUBJECTS
 from tests.mutants.changes import changed_lines
-from tests.mutants.operators import list_mutants
+from tests.mutants.operators import KINDS, list_mutants
 from tests.mutants.selection import digest, measure, select
 from tests.mutants.workspace import ROOT, Workspace
 
@@ -27,6 +27,7 @@ def parse_options():
     parser.add_argument("--minutes", type=positive, help="start no further batch of mutants after this time")
     parser.add_argument("--since", metavar="COMMIT", help="mutate only the lines that have changed since this commit")
     parser.add_argument("--only", choices=SUBJECTS, action="append", help="mutate only this subject; repeatable")
+    parser.add_argument("--kind", choices=KINDS, action="append", help="draw only this kind of mutant; repeatable")
     parser.add_argument("--workers", type=positive, default=1)
     parser.add_argument("--budget", type=positive, default=10, help="the CPU seconds of tests for each mutant")
     parser.add_argument("--retry", action="store_true", help="run the survivors again, after you have added tests")
@@ -71,8 +72,8 @@ def judge(workspace, mutants, tests, options):
                 raise SystemExit(f"{done.stdout}\nThe tests could not be run.")
 
 
-def list_population(sources, since):
-    population = [mutant for path, source in sources.items() for mutant in list_mutants(path, source)]
+def list_population(sources, kinds, since):
+    population = [mutant for path, source in sources.items() for mutant in list_mutants(path, source, kinds)]
     if since is None:
         return population
     changed = changed_lines(ROOT, since)
@@ -88,7 +89,7 @@ def main():
     subjects = [name for name in SUBJECTS if name in (options.only or SUBJECTS)]
     files = sorted(file for name in subjects for pattern in SUBJECTS[name].sources for file in ROOT.glob(pattern))
     sources = {file.relative_to(ROOT).as_posix(): file.read_bytes() for file in files}
-    population = list_population(sources, options.since)
+    population = list_population(sources, options.kind or KINDS, options.since)
     count = options.count or (len(population) if options.minutes else 100)
     sample = random.Random(options.seed).sample(population, min(count, len(population)))
     descriptions = {mutant: mutant.describe(sources[mutant.path]) for mutant in sample}

@@ -1,12 +1,17 @@
-"""Lists the mutants of a module. Each changes one operator, condition, number or statement.
+"""Lists the mutants of a module. There are two kinds:
+
+- `logic` changes one operator, condition or number, or removes one statement.
+- `items` changes how several items are processed, so that a test with a single item usually still passes.
 
 Strings, annotations, decorators, assertions and log calls are not mutated.
 """
 
 import ast
 import copy
+from collections.abc import Collection
 from typing import NamedTuple
 
+KINDS = ("logic", "items")
 _PAIRS = [
     (ast.Lt, ast.LtE),
     (ast.Gt, ast.GtE),
@@ -56,7 +61,7 @@ class Mutant(NamedTuple):
         return [sum(map(len, lines[: line - 1])) + column for line, column in (self.start, self.end)]
 
 
-def list_mutants(path: str, source: bytes) -> list[Mutant]:
+def list_mutants(path: str, source: bytes, kinds: Collection[str] = KINDS) -> list[Mutant]:
     mutants = []
 
     def visit(node, statement_line, is_in_function, is_condition):
@@ -64,8 +69,13 @@ def list_mutants(path: str, source: bytes) -> list[Mutant]:
             return
         if isinstance(node, ast.stmt) and is_in_function:
             statement_line = node.lineno
-        for new in _replacements(node, is_condition):
-            start, end = (node.lineno, node.col_offset), (node.end_lineno, node.end_col_offset)
+        changes = []
+        if "logic" in kinds:
+            changes += [(node, new) for new in _logic_replacements(node, is_condition)]
+        if "items" in kinds:
+            changes += _item_changes(node)
+        for old, new in changes:
+            start, end = (old.lineno, old.col_offset), (old.end_lineno, old.end_col_offset)
             mutants.append(Mutant(path, start, end, ast.unparse(new), isinstance(new, ast.expr), statement_line))
         is_function = isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
         for field, value in ast.iter_fields(node):
@@ -89,7 +99,7 @@ def _is_skipped(node):
     return False
 
 
-def _replacements(node, is_condition):
+def _logic_replacements(node, is_condition):
     if is_condition:
         yield from (ast.Constant(True), ast.Constant(False))
     match node:
@@ -100,8 +110,6 @@ def _replacements(node, is_condition):
             yield _changed(node, op=OPPOSITES[type(node.op)]())
         case ast.UnaryOp(ast.Not(), operand):
             yield operand
-        case ast.Name(name) if name in OPPOSITES:
-            yield ast.Name(OPPOSITES[name])
         case ast.Constant(bool(value)):
             yield ast.Constant(not value)
         case ast.Constant(int(value) | float(value)):
@@ -111,6 +119,33 @@ def _replacements(node, is_condition):
             yield ast.Pass()
         case ast.Delete() | ast.Raise() | ast.Break() | ast.Continue():
             yield ast.Pass()
+
+
+def _item_changes(node):
+    """Yield the part of a node to replace, together with its replacement."""
+    match node:
+        case ast.For(iter=items) | ast.comprehension(iter=items, is_async=0):
+            yield items, _expression("__import__('itertools').islice({}, 1)", items)
+        case ast.While(test=condition) if not isinstance(condition, ast.Constant):
+            # The body runs at most once in each call of the function.
+            yield condition, _expression("not locals().get('_has_run') and (_has_run := bool({}))", condition)
+        case ast.Continue():
+            yield node, ast.Break()
+        case ast.AugAssign(target, ast.Add() | ast.BitOr(), value):
+            yield node, ast.Assign([target], value, lineno=node.lineno)
+        case ast.Expr(ast.Call(ast.Attribute(collection, "update" | "extend"), [_], []) as call):
+            if ast.unparse(collection) == "self":  # a method of the same name
+                return
+            # A real assignment could also change the collection's type, which any test would notice.
+            yield call, _expression("{}.clear() or {}", collection, call)
+        case ast.Call(ast.Name("sorted"), [items]):
+            yield node, _expression("list({})", items)
+        case ast.Name(name) if name in OPPOSITES:
+            yield node, ast.Name(OPPOSITES[name])
+
+
+def _expression(template, *parts):
+    return ast.parse(template.format(*(f"({ast.unparse(part)})" for part in parts)), mode="eval").body
 
 
 def _changed(node, **fields):
