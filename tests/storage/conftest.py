@@ -9,6 +9,7 @@ import pytest
 
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk, RealDisk
+from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.env.memory_disk import MemoryDisk
 from tests.storage.builders import LogHarness
 from tests.storage.manager_harness import LogManagerHarness
@@ -48,3 +49,11 @@ def two(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[LogManagerHa
     office = LogManagerHarness(disk, clock, f"{tmp_path}/a", f"{tmp_path}/b")
     yield office
     office.release()
+
+
+@pytest.fixture
+def jbod(clock: ManualClock) -> Iterator[LogManagerHarness]:
+    """A log manager with the log directories /a and /b, on a simulated disk that keeps stray logs and can fail."""
+    harness = LogManagerHarness(FaultyDisk(0, clock=clock), clock, "/a", "/b")
+    yield harness
+    harness.release()

@@ -121,3 +121,15 @@ def all_offsets(log: Log) -> list[int]:
     while len(records := read(log, found[-1] + 1 if found else log.log_start_offset).records):
         found += offsets(records)
     return found
+
+
+def four_logs(harness: LogManagerHarness, overrides: dict[str, str] | None = None) -> list[Log]:
+    """Return t-0 and t-1 in the first directory, and t-2 and t-3 in the second. New ones get 2, 3, 4 and 5 records."""
+    manager, logs = harness.manager, []
+    for partition in range(4):
+        log = manager.create("t", partition, ID_A, overrides, directory_id=manager.directories[partition // 2].id)
+        if not log.log_end_offset:
+            fill(log, partition + 2, clock=harness.clock)
+            log.update_high_watermark(log.log_end_offset)
+        logs.append(log)
+    return logs

@@ -234,3 +234,62 @@ def test_a_marker_may_be_written_again_until_the_next_transaction_has_begun(benc
     rejected = bench.try_append(again, origin="coordinator", transaction_version=2)
     assert rejected.error is ErrorCode.INVALID_PRODUCER_EPOCH
     assert bench.log.producers.ongoing == {3: 1}
+
+
+def test_read_preloads_exactly_the_transaction_indexes_that_it_needs(bench: LogHarness) -> None:
+    write(bench, 1, 0)
+    write(bench, 2, 0)
+    end(bench, 2, commit=False)
+    bench.log.roll()
+    end(bench, 1, commit=False)
+    bench.log.roll()
+    write(bench, 3, 0)
+    end(bench, 3, commit=False)
+    bench.log.roll()
+    log = bench.restart()
+    log.segments[0].txn_index.preload()
+    result = bench.read(0)
+    assert log.preload_aborted(0, result)() is result
+    assert [segment.txn_index.needs_load for segment in log.segments[:3]] == [False, False, True]
+    assert log.preload_aborted(0, result) is None
+    assert [aborted.producer_id for aborted in log.aborted_transactions(0, result.next_offset)] == [2, 1]
+
+
+def test_each_marker_of_an_append_ends_the_verification_of_its_own_producer(bench: LogHarness) -> None:
+    for producer_id in (1, 2, 3):
+        bench.log.producers.start_verification(producer_id, 0, 0, 0)
+    bench.append(marker(commit=False, producer_id=1) + marker(commit=False, producer_id=3), origin="coordinator")
+    assert list(bench.log.producers.verifications) == [2]
+
+
+@pytest.mark.parametrize("source", ["leader", "follower", "snapshot", "recovery"])
+def test_oldest_transaction_holds_the_last_stable_offset_whichever_producer_came_first(
+    bench: LogHarness, source: str
+) -> None:
+    bench.append()  # 0
+    write(bench, 1, 0)  # 1
+    write(bench, 2, 0)  # 2
+    write(bench, 3, 0)  # 3
+    bench.append(marker(commit=False, producer_id=3) + marker(commit=False, producer_id=1), origin="coordinator")
+    write(bench, 1, 1)  # 6
+    if source == "follower":
+        records = bytes(bench.read(0).records)
+        bench.log.truncate_to(0)
+        bench.follow(records)
+    elif source == "snapshot":
+        bench.restart()
+    elif source == "recovery":
+        bench.reopen()
+    bench.commit()
+    assert bench.log.last_stable_offset == 2
+    assert [aborted.as_tuple() for aborted in bench.log.aborted_transactions(0, 7)] == [(3, 3, 4, 1), (1, 1, 5, 2)]
+
+
+def test_last_stable_offset_waits_for_the_oldest_of_two_unreplicated_transactions(bench: LogHarness) -> None:
+    for producer_id in (1, 2):
+        write(bench, producer_id, 0)
+    for producer_id in (2, 1):
+        end(bench, producer_id, commit=True)
+    for high_watermark, stable in ((2, 0), (3, 0), (4, 4)):
+        bench.log.update_high_watermark(high_watermark)
+        assert bench.log.last_stable_offset == stable

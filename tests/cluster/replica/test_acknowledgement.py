@@ -130,14 +130,15 @@ async def test_a_flush_that_ends_together_with_the_timeout_completes_the_request
 async def test_only_a_leader_flushes_and_it_notifies_its_watchers(world: FakeCluster) -> None:
     world[1].produce("a")
     world.replicate()
-    watcher = Mock()
+    watchers = (Mock(), Mock())
     for number in (1, 2):
         world[number].partition().log.update_config(LogConfig(flush_messages=1))
-        world[number].partition().watchers = (watcher,)
+        world[number].partition().watchers = watchers
         flush_if_due(world[number].replicas, world[number].partition())
     assert (len(world[1].logs.flushes), len(world[2].logs.flushes)) == (1, 0)
     await happen(world, "flush")
-    watcher.on_commit.assert_called_once_with(world[1].partition())
+    for watcher in watchers:
+        watcher.on_commit.assert_called_once_with(world[1].partition())
 
 
 async def test_the_isr_is_full_only_while_every_replica_of_an_existing_partition_is_in_it(world: FakeCluster) -> None:
@@ -146,3 +147,23 @@ async def test_the_isr_is_full_only_while_every_replica_of_an_existing_partition
     assert [world[1].replicas.has_full_isr(log) for log in logs] == [False, True]
     world.delete_topic()
     assert not world[1].replicas.has_full_isr(logs[1])
+
+
+async def test_two_appends_to_one_partition_are_acknowledged_separately(world: FakeCluster) -> None:
+    pending, errors = PendingAppends(world[1].replicas, -1, lambda: "response"), {}
+    for value in ("replicated", "late", "later"):
+        end_offset = world[1].produce(value).last_offset + 1
+        pending.add(world[1].partition(), end_offset, lambda code, _, value=value: errors.update({value: code}))
+        if value == "replicated":
+            world[2].fetch(world[1])
+    response = pending.wait(world[1].purgatory, TIMEOUT_MS)
+    world[2].fetch(world[1])
+    assert not response.done()
+    await happen(world, "timeout")
+    assert errors == dict.fromkeys(["late", "later"], ErrorCode.REQUEST_TIMED_OUT)
+
+
+async def test_every_partition_of_a_request_times_out(world: FakeCluster) -> None:
+    _, errors = start(world, -1, 0, 1)
+    await happen(world, "timeout")
+    assert errors == [(0, ErrorCode.REQUEST_TIMED_OUT), (1, ErrorCode.REQUEST_TIMED_OUT)]

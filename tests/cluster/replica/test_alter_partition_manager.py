@@ -175,3 +175,24 @@ async def test_stopping_sends_nothing_more() -> None:
     await asyncio.sleep(0)
     await changes.stop()
     assert asyncio.all_tasks() == {asyncio.current_task()}
+
+
+@pytest.mark.parametrize(
+    "failure",
+    [AlterPartitionResponse(error_code=0, topics=[]), ControllerUnavailable("away")],
+    ids=["missing from the response", "no response"],
+)
+async def test_every_change_without_a_result_is_retried(failure: Any) -> None:
+    world, channel, changes = _world_with_changes()
+    for topic in ("t", "u"):
+        world.create_topic([1, 2], name=topic)
+        world.change(topic=topic, leader=1, isr=[1])
+    world.metadata_blocked = {1}
+    channel.failures = [failure]
+    world[2].fetch(world[1], times=2)
+    signals = {partition.committed for partition in world[1].replicas.all()}
+    world[1].woken.clear()
+    await settled(changes)
+    assert [len(request.topics) for request in channel.requests] == [2, 2]
+    assert [partition.isr.committed for partition in world[1].replicas.all()] == [{1, 2}] * 2
+    assert set(world[1].woken) == signals

@@ -13,6 +13,7 @@ import pytest
 from blumfeld.cluster.metadata.directories import LOST_DIRECTORY
 from blumfeld.cluster.metadata.topics import RECOVERING
 from blumfeld.env.disk import RealDisk
+from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.env.memory_disk import MemoryDisk
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.messages.metadata_log import (
@@ -395,3 +396,45 @@ def test_the_startup_check_reads_little_more_than_its_share_of_a_log(broker: Bro
     with patch.object(file_type, "read_at", autospec=True, side_effect=file_type.read_at) as read_at:
         check_batches(log, 8000)
     assert 8000 <= sum(call.args[2] for call in read_at.call_args_list) <= 16_000
+
+
+@pytest.fixture
+def moving() -> Iterator[Broker]:
+    """A broker whose log in /a has a future log with two records in /b."""
+    broker = Broker(FaultyDisk(0), "/a", "/b")
+    broker.fill()
+    fill(broker.logs.create_future(broker.partition.log, broker.logs.directories[1]), 2, clock=broker.office.clock)
+    yield broker
+    broker.office.release()
+
+
+@pytest.mark.parametrize("event", ["deleted", "deleted while down", "recreated while down"])
+def test_both_logs_of_a_move_are_deleted_with_their_topic(moving: Broker, event: str) -> None:
+    if event == "deleted":
+        moving.commit(REMOVALS[0])
+    else:
+        moving.stop()
+        moving.history += [REMOVALS[0], *(moving.topic(ID_B) if event.startswith("recreated") else [])]
+        moving.start()
+    assert ID_A not in [stored.topic_id for stored in moving.logs.stored_logs()]
+    assert moving.strays == []
+
+
+@pytest.mark.parametrize("lost_file", [f"{3:020}.log", "partition.metadata"])
+async def test_a_follower_sets_only_the_unusable_log_of_a_move_aside(moving: Broker, lost_file: str) -> None:
+    moving.stop()
+    moving.office.disk.remove(f"/a/t-0/{lost_file}")
+    moving.history.append(change(leader=2, isr=[2]))
+    moving.start()
+    assert [stray.path[:6] for stray in moving.strays] == ["/a/t-0"]
+    assert moving.offsets == [0, 1]
+
+
+def test_deleting_a_topic_deletes_its_expiring_stray_logs_in_every_directory(moving: Broker) -> None:
+    moving.partition.log.update_high_watermark(0)
+    for offset in (5, 1):
+        moving.partition.log.truncate_to(offset)
+    assert [stray.path[:2] for stray in moving.strays] == ["/a", "/a", "/b"]
+    moving.commit(REMOVALS[0])
+    moving.office.advance(ms=1_000)
+    assert moving.strays == []

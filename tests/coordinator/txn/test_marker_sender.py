@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from blumfeld.coordinator.txn import marker_sender
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
@@ -80,13 +81,15 @@ async def test_in_flight_marker_is_resent_when_its_leader_is_fenced() -> None:
 
 
 async def test_marker_is_retried_after_a_broken_connection() -> None:
-    answers: list[Any] = [lambda _: CUT, lambda _: CUT, respond_with()]
+    answers: list[Any] = [lambda _: CUT, lambda _: CUT]
     async with MarkerHarness() as harness:
-        peer = await harness.peer(2, lambda request: answers.pop(0)(request))
+        await harness.peer(2, lambda request: (answers.pop(0) if answers else respond_with())(request))
         harness.world.create_topic([2], name=THERE[0])
-        harness.send(markers(THERE))
-        await harness.ended("app")
-        assert len(peer.requests) == 3
+        harness.send(markers(THERE, transactional_id="a"))
+        harness.send(markers(THERE, transactional_id="b", producer_id=8))
+        await until(lambda: len(harness.done) == 2)
+        assert answers == []
+        assert sorted(harness.done) == ["a", "b"]
 
 
 async def test_a_partition_without_leader_waits_for_one() -> None:
@@ -214,3 +217,73 @@ async def test_markers_that_fail_at_two_leaders_are_both_retried(monkeypatch):
         await until(lambda: not answers)
         harness.world.change(topic="offline", leader=3)
         await harness.ended("app")
+
+
+async def test_only_the_rejected_partitions_of_a_marker_are_sent_again() -> None:
+    def reject_partition_1(request: WriteTxnMarkersRequest) -> Any:
+        peer.handlers[ApiKey.WRITE_TXN_MARKERS] = respond_with()
+        response = respond_with()(request)
+        for topic in response.markers[0].topics:
+            for partition in topic.partitions:
+                if partition.partition_index == 1:
+                    partition.error_code = ErrorCode.NOT_ENOUGH_REPLICAS
+        return response
+
+    partitions = {(topic, index) for topic in "tu" for index in range(3)}
+    async with MarkerHarness() as harness:
+        peer = await harness.peer(2, reject_partition_1)
+        for topic in "tu":
+            harness.world.create_topic([2], name=topic, partitions=3)
+        harness.send(markers(*partitions))
+        await harness.ended("app")
+        assert requested_partitions(peer) == [partitions, {("t", 1), ("u", 1)}]
+
+
+@pytest.mark.parametrize(("event", "completed"), [("resignation", ["led"]), ("stop", [])])
+async def test_no_cancelled_transaction_gets_a_marker(event: str, completed: list[str]) -> None:
+    async with MarkerHarness() as harness:
+        harness.world.create_topic([1])
+        for producer_id, name in enumerate(["led", "moved", "other"]):
+            harness.send(markers(HERE, transactional_id=name, producer_id=producer_id))
+        if event == "stop":
+            await harness.sender.stop()
+        else:
+            harness.sender.cancel_partition(len("moved"))
+        await asyncio.sleep(0)
+        assert harness.done == completed
+        assert harness.member.partition().log_end_offset == len(completed)
+
+
+async def test_new_leader_gets_all_waiting_markers_without_a_backoff() -> None:
+    async with MarkerHarness() as harness:
+        harness.world.create_topic([1])
+        harness.world.change(leader=-1)
+        harness.send(markers(HERE, transactional_id="a"))
+        harness.send(markers(HERE, transactional_id="b", producer_id=8))
+        await asyncio.sleep(0)
+        harness.world.change(leader=1)
+        assert harness.done == ["a", "b"]
+
+
+async def test_request_is_filled_with_the_transactions_that_fit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(marker_sender, "MAX_PARTITIONS_PER_REQUEST", 3)
+    async with MarkerHarness() as harness:
+        peer = await harness.peer(2, respond_with())
+        harness.world.create_topic([2], partitions=2)
+        for producer_id, count in enumerate([2, 2, 1, 1]):
+            partitions = [(TOPIC, index) for index in range(count)]
+            harness.send(markers(*partitions, transactional_id=str(producer_id), producer_id=producer_id))
+        await until(lambda: len(harness.done) == 4)
+        assert [[marker.producer_id for marker in request.markers] for request in peer.requests] == [[0, 2], [1, 3]]
+
+
+async def test_each_offsets_partition_reports_the_result_of_its_own_marker() -> None:
+    async with MarkerHarness() as harness:
+        harness.world.create_topic([1], name="__consumer_offsets", partitions=2)
+        expected = {("__consumer_offsets", 0): ErrorCode.NONE, ("__consumer_offsets", 1): ErrorCode.REQUEST_TIMED_OUT}
+
+        async def end_transaction(partition: int, _: Any) -> ErrorCode:
+            return expected["__consumer_offsets", partition]
+
+        harness.offsets.end_transaction = end_transaction
+        assert await harness.writer.write(markers(*expected)) == expected

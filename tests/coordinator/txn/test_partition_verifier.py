@@ -166,12 +166,44 @@ async def test_stop_fails_a_pending_verification_and_waits_for_its_task(monkeypa
         await asyncio.Event().wait()
 
     monkeypatch.setattr(BrokerPool, "send", never_respond)
-    world = FakeCluster(2)
-    world.create_topic([2], name="__transaction_state")
+    monkeypatch.setattr(FakeCoordinator, "partition_for", lambda _, name: int(name == "elsewhere"))
+    world = FakeCluster(3)
+    world.create_topic([2, 3], name="__transaction_state", partitions=2)
+    world.change(1, "__transaction_state", leader=3)
     partition_verifier = verifier(world, FakeCoordinator())
-    reply = partition_verifier.verify("app", 7, 0, TOPIC_PARTITIONS, add=True)
+    names = ["app", "other", "app", "elsewhere"]
+    replies = [partition_verifier.verify(name, 7, 0, TOPIC_PARTITIONS, add=True) for name in names]
     if is_sent:
         await asyncio.sleep(0)
     await partition_verifier.stop()
     assert asyncio.all_tasks() == {asyncio.current_task()}
-    assert await asyncio.wait_for(reply, 5) == dict.fromkeys(TOPIC_PARTITIONS, ErrorCode.NETWORK_EXCEPTION)
+    for reply in replies:
+        assert await asyncio.wait_for(reply, 5) == dict.fromkeys(TOPIC_PARTITIONS, ErrorCode.NETWORK_EXCEPTION)
+
+
+@pytest.mark.parametrize(
+    ("response", "errors"),
+    [
+        pytest.param(None, [ErrorCode.TRANSACTION_ABORTABLE, ErrorCode.NONE], id="results"),
+        pytest.param(
+            AddPartitionsToTxnResponse(results_by_transaction=[]), [ErrorCode.NETWORK_EXCEPTION] * 2, id="no results"
+        ),
+        pytest.param(
+            AddPartitionsToTxnResponse(error_code=ErrorCode.CLUSTER_AUTHORIZATION_FAILED),
+            [ErrorCode.INVALID_TXN_STATE] * 2,
+            id="unauthorized broker",
+        ),
+    ],
+)
+async def test_every_topic_of_every_transaction_gets_a_result(monkeypatch, response, errors) -> None:
+    async def respond(pool, broker_id, request, timeout_ms):
+        return response or answer(request)
+
+    monkeypatch.setattr(BrokerPool, "send", respond)
+    world = FakeCluster(2)
+    world.create_topic([2], name="__transaction_state")
+    partition_verifier, partitions = verifier(world, FakeCoordinator()), [("t", 1), ("u", 0)]
+    replies = [partition_verifier.verify(name, 7, 0, partitions, add=False) for name in ("a", "b", "a")]
+    for reply in replies:
+        assert await asyncio.wait_for(reply, 5) == dict(zip(partitions, errors, strict=True))
+    await partition_verifier.stop()

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 
+from blumfeld.coordinator.txn import transaction_coordinator
 from blumfeld.coordinator.txn.markers import Markers
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.internal_topics import TRANSACTIONS_TOPIC
@@ -49,3 +51,29 @@ async def test_coordinator_that_missed_a_leader_epoch_completes_prepared_transac
     world.metadata_blocked.clear()
     world.publish(1)
     await until(lambda: coordinator.describe("ada").transaction_state == "CompleteCommit")
+
+
+async def test_resignation_ends_the_wait_for_markers_only_in_its_partition(make_brokers, monkeypatch) -> None:
+    def initialize(name):
+        return brokers.call(1, InitProducerIdRequest(transactional_id=name, transaction_timeout_ms=60_000), 4)
+
+    monkeypatch.setattr(transaction_coordinator, "MARKER_WAIT_S", 3600)
+    brokers, waiting = make_brokers(), {}
+    world = brokers.world
+    world.create_topic([1], name="orders")
+    world.change(topic="orders", leader=-1)  # No marker can be written.
+    world.create_topic([1], name=TRANSACTIONS_TOPIC, partitions=PARTITIONS)
+    for name in ("b", "a", "d"):  # Only "a" and "d" share a partition.
+        begun = await initialize(name)
+        producer = {"transactional_id": name, "producer_id": begun.producer_id, "producer_epoch": begun.producer_epoch}
+        coordinator = brokers.transactions[1]
+        coordinator.add_partitions(**producer, partitions=[TOPIC_PARTITION], verify_only=False, version=3)
+        await brokers.call(1, EndTxnRequest(**producer, committed=True), 3)
+        waiting[name] = asyncio.ensure_future(initialize(name))
+    await until(lambda: len(coordinator._marker_waiters) == 3)
+
+    world.change(coordinator.partition_for("a"), TRANSACTIONS_TOPIC, leader=-1)
+    await until(lambda: waiting["a"].done() and waiting["d"].done())
+    assert [waiting[name].result().error_code for name in "ad"] == [ErrorCode.NOT_COORDINATOR] * 2
+    world.change(topic="orders", leader=1)
+    assert (await waiting["b"]).error_code == ErrorCode.NONE

@@ -346,3 +346,30 @@ def test_an_abandoned_transaction_times_out_while_another_producer_is_busy() -> 
         busy.commit().ok()
         world.advance(world.config.abort_interval_ms // 2)
     assert world.state("crashed") is TransactionState.COMPLETE_ABORT
+
+
+@pytest.mark.parametrize("is_reloaded", [False, True])
+def test_new_coordinator_epoch_resends_the_markers_of_every_prepared_transaction(is_reloaded: bool) -> None:
+    world = TransactionHarness(marks_at_once=False)
+    world.producer("open").ready().add("orders-0").ok()
+    for name, committed in (("ada", True), ("bob", False)):
+        producer = world.producer(name).ready()
+        producer.add("orders-0").ok()
+        producer.end(committed=committed).ok()
+    if is_reloaded:
+        world = world.restarted()
+    else:
+        world.marks_at_once, world.coordinator_epoch = True, 2
+        world.apply_decision(world.machine.resend_markers())
+        assert [markers.coordinator_epoch for markers in world.sent] == [1, 1, 2, 2]
+    assert world.state("open") is TransactionState.ONGOING
+    assert world.state("ada") is TransactionState.COMPLETE_COMMIT
+    assert world.state("bob") is TransactionState.COMPLETE_ABORT
+
+
+def test_one_check_aborts_every_transaction_that_has_exceeded_its_own_timeout() -> None:
+    world = TransactionHarness()
+    for name in "hgfedcba":
+        world.producer(name).ready(timeout_ms=1 if name in "bg" else TIMEOUT_MS).add("orders-0").ok()
+    world.advance(world.config.abort_interval_ms)
+    assert world.machine.open_ids == list("acdefh")

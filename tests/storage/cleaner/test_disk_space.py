@@ -123,3 +123,12 @@ def test_disk_that_is_full_although_it_reports_free_space_is_retried_later(harne
     harness.advance(SPACE_RETRY_S * 1000)
     run(harness)
     assert all_offsets(log) == list(range(95, 100))
+
+
+def test_warning_states_the_space_for_all_segments_that_are_merged(harness, caplog):
+    log = dirty_log(harness, keys=99, segments=2)
+    harness.advance(1000)  # The round groups both segments while there is room.
+    leave_45_percent_free(harness.disk)
+    run(harness)
+    (warning,) = warnings(caplog)
+    assert int(warning.partition("needs up to ")[2].split()[0]) > log.size

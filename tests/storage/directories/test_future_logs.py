@@ -19,7 +19,7 @@ from blumfeld.storage.errors import StorageError
 from blumfeld.storage.log import extent
 from blumfeld.storage.log.unified_log import Log
 from tests.storage.builders import batch, read
-from tests.storage.manager_harness import ID_A, ID_B, MINUTE_MS, LogManagerHarness, all_offsets, fill
+from tests.storage.manager_harness import ID_A, ID_B, MINUTE_MS, LogManagerHarness, all_offsets, fill, four_logs
 
 
 def moving(two: LogManagerHarness, count: int = 5, copied: int = 3) -> tuple[Log, Log]:
@@ -289,3 +289,79 @@ def test_a_moved_log_whose_first_records_were_compacted_away_reports_no_loss(two
     moved.flush()
     reopened = two.restart().get("t", 0)
     assert (reopened.log_start_offset, read(reopened, 5).next_offset) == (5, 11)
+
+
+def copy_to_the_other_directory(harness, log):
+    (destination,) = (directory for directory in harness.manager.directories if directory is not log.log_dir)
+    future = harness.manager.create_future(log, destination)
+    future_logs.append_from(future, log, read(log, 0).records)
+    future_logs.prepare(future)
+    return future
+
+
+@pytest.mark.parametrize("is_swapped", [False, True])
+def test_truncation_reaches_both_logs_of_a_move_and_no_other_partition(jbod, is_swapped):
+    sources = four_logs(jbod)[:2]
+    copies = [copy_to_the_other_directory(jbod, log) for log in sources]
+    if is_swapped:
+        jbod.manager.swap_future("t", 1)
+    jbod.manager.get("t", 1).truncate_to(1)
+    assert [all_offsets(log) for log in sources] == [[0, 1], [0]]
+    assert [all_offsets(log) for log in copies] == [[0, 1], [0]]
+
+
+def test_deleting_a_partition_deletes_the_log_that_its_move_has_replaced(jbod):
+    copy_to_the_other_directory(jbod, four_logs(jbod)[0])
+    jbod.manager.swap_future("t", 0)
+    jbod.manager.delete("t", 0)
+    assert [stored.partition for stored in jbod.manager.stored_logs()] == [1, 2, 3]
+    assert names(jbod, 0) == ["t-1"]
+
+
+def test_shutdown_completes_every_swapped_move(jbod):
+    for log in four_logs(jbod)[1:3]:
+        copy_to_the_other_directory(jbod, log)
+        jbod.manager.swap_future("t", log.partition)
+    jbod.restart()
+    assert names(jbod, 0) == ["t-0", "t-2"]
+    assert names(jbod, 1) == ["t-1", "t-3"]
+    assert [len(all_offsets(jbod.manager.get("t", partition))) for partition in range(4)] == [2, 3, 4, 5]
+
+
+@pytest.fixture
+def three_copies(clock):
+    """A log manager that has found both t-0 and t-1 with one record in /a, three in /b and two in /c."""
+    harness = LogManagerHarness(FaultyDisk(0, clock=clock), clock, "/a", "/b", "/c")
+    for root, count in (("/a", 1), ("/b", 3), ("/c", 2)):
+        harness.properties["log.dirs"] = root
+        manager = harness.open()
+        for partition in (0, 1):
+            fill(manager.create("t", partition, ID_A), count, clock=clock)
+        manager.close(1)
+    harness.properties["log.dirs"] = "/a,/b,/c"
+    harness.open()
+    yield harness
+    harness.release()
+
+
+def stored_paths(manager):
+    return {stored.log.directory for stored in manager.stored_logs()}
+
+
+def test_longest_of_three_copies_is_served_and_the_assigned_one_becomes_its_future_log(three_copies):
+    manager = three_copies.manager
+    assert len(stored_paths(manager)) == 6
+    manager.futures.choose("t", 0, ID_A, manager.directories[2].id)
+    manager.futures.choose("t", 1, ID_A, manager.directories[0].id)
+    assert {log.directory for log in manager.logs()} == {"/b/t-0", "/b/t-1"}
+    assert {log.directory for log in manager.futures} == {"/c/t-0", "/a/t-1"}
+    assert [names(three_copies, root) for root in range(3)] == [["t-1"], ["t-0", "t-1"], ["t-0"]]
+
+
+@pytest.mark.parametrize("removed", [0, 1, 2])
+def test_removing_one_of_three_copies_keeps_the_others(three_copies, removed):
+    manager = three_copies.manager
+    before, stored = stored_paths(manager), manager.stored_logs(("t", 0))[removed]
+    manager.remove(stored, DeletionCause.REMOVED_REPLICA)
+    assert stored_paths(manager) == before - {stored.log.directory}
+    assert manager.get("t", 0) is not None

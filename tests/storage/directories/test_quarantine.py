@@ -10,10 +10,10 @@ import pytest
 from blumfeld.env.faulty_disk import FaultyDisk, PowerCut
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.causes import StrayCause
-from blumfeld.storage.directories import checkpoint
+from blumfeld.storage.directories import checkpoint, quarantine
 from blumfeld.storage.directories.strays import CAUSE_FILE, expiry_ms, list_strays
 from blumfeld.storage.errors import NoRoomForCopy
-from blumfeld.storage.log import flush
+from blumfeld.storage.log import flush, verification
 from tests.sim.full_disk.capacity import leave_free, needed_bytes
 from tests.sim.start_checks import batches_to_keep, check_kept, files_of
 from tests.storage.builders import sized_batch
@@ -304,3 +304,33 @@ def test_a_lack_of_inodes_is_named(harness, caplog):
     log.log_dir.fail(OSError(errno.ENOSPC, "No space left on device"), "rolling")
     assert "has run out of inodes" in caplog.text
     assert "free space" not in f"{refusal.value} {caplog.text}".lower()
+
+
+def damage_offset_7(harness, *, padding=b""):
+    """Kill the broker, flip a bit in the middle batch of its last segment, and return the segment's contents."""
+    path = filled(harness, 9).active.data.path
+    harness.advance(6_000)
+    harness.release()
+    data = bytearray(harness.disk.read_file(path) + padding)
+    data[1500] ^= 1
+    overwrite(harness, path, data)
+    return data
+
+
+@pytest.mark.parametrize("chunk_bytes", [30, 499, 999])
+def test_recovery_saves_a_tail_that_spans_several_chunks(harness, monkeypatch, chunk_bytes):
+    monkeypatch.setattr(quarantine, "CHUNK_BYTES", chunk_bytes)
+    monkeypatch.setattr(verification, "CHUNK_BYTES", chunk_bytes)
+    data = damage_offset_7(harness, padding=bytes(2000))
+    harness.open()
+    (path,) = paths(harness)
+    assert harness.disk.read_file(f"{path}/{7:020}.log.damaged") == data[1000:2000]
+    assert harness.disk.read_file(f"{path}/{8:020}.log") == data[2000:]
+
+
+def test_recovery_removes_both_copies_if_the_second_does_not_fit(harness):
+    data = damage_offset_7(harness)
+    harness.disk.inject(errno.EDQUOT, "write_at", "stray-copy-2000")
+    assert isinstance(harness.open().damaged.damage_of("t", 0), NoRoomForCopy)
+    assert [path for path in files_of(harness.disk) if "stray" in path] == []
+    assert harness.disk.read_file(f"/a/t-0/{6:020}.log") == data

@@ -14,7 +14,7 @@ from blumfeld.storage.log import extent, leader_epoch_cache
 from blumfeld.storage.log.extent import Extent
 from blumfeld.storage.log.leader_epoch_cache import MalformedCheckpoint
 from blumfeld.storage.segment.scan import scan_checked
-from tests.storage.builders import batch
+from tests.storage.builders import batch, offsets, read
 from tests.storage.manager_harness import (
     ID_A,
     ID_B,
@@ -227,3 +227,70 @@ def test_search_for_gaps_reads_only_the_indexed_end_of_intact_segments(harness, 
     assert damage(harness.restart()) is None
     assert positions
     assert 0 not in positions
+
+
+@pytest.fixture
+def two_gaps(jbod):
+    """A stopped log manager with the offsets 0 to 17 in segments of three, without the segments at 3 and 9.
+
+    Each segment has its own producer, whose ID is the base offset. All records have the same key.
+    """
+    log = jbod.manager.create("t", 0, ID_A)
+    for base_offset in range(0, 18, 3):
+        log.roll()
+        for sequence in range(3):
+            data = batch(producer_id=base_offset, producer_epoch=0, base_sequence=sequence)
+            assert not log.append_as_leader(data, 1, now_ms=jbod.clock.time_ms()).error
+    log.update_high_watermark(18)
+    jbod.manager.close(1)
+    for base_offset in (3, 9):
+        jbod.disk.remove(f"/a/t-0/{base_offset:020}.log")
+    return jbod
+
+
+def accept_loss(harness, overrides=None):
+    harness.open().damaged.accept_loss("t", 0)
+    return harness.manager.create("t", 0, ID_A, overrides)
+
+
+def test_error_names_every_missing_range(two_gaps):
+    assert damage(two_gaps.open()) == "3 to 5, 9 to 11"
+    two_gaps.disk.remove(f"/a/t-0/{0:020}.log")
+    assert damage(two_gaps.kill()) == "0 to 5, 9 to 11"
+
+
+@pytest.mark.parametrize("end", ["restart", "kill"])
+def test_accepted_gaps_are_not_reported_again(two_gaps, end):
+    accept_loss(two_gaps)
+    for _ in range(2):
+        assert all_offsets(getattr(two_gaps, end)().get("t", 0)) == [0, 1, 2, 6, 7, 8, *range(12, 18)]
+
+
+def test_recovery_keeps_the_producers_that_wrote_only_to_the_gaps(two_gaps):
+    accept_loss(two_gaps)
+    two_gaps.disk.remove(f"/a/{checkpoint.RECOVERY_POINTS}")
+    assert set(two_gaps.kill().get("t", 0).producers.by_id) == {0, 3, 6, 9, 12, 15}
+
+
+@pytest.mark.parametrize(("offset", "gaps"), [(13, ((3, 6), (9, 12))), (7, ((3, 6),)), (1, ())])
+def test_truncation_keeps_the_gaps_below_the_new_end(two_gaps, offset, gaps):
+    log = accept_loss(two_gaps)
+    log.truncate_to(offset)
+    log.flush()
+    assert log.extent.gaps == gaps
+    assert damage(two_gaps.kill()) is None
+
+
+def test_log_starts_after_the_last_gap_that_retention_has_left(two_gaps):
+    """A power failure has undone the start offset's checkpoint and the deletion of every other segment."""
+    two_gaps.disk.write_file_atomically(f"/a/t-0/{extent.FILE_NAME}", extent.encode(Extent(12, 15, 0, ())))
+    assert all_offsets(two_gaps.open().get("t", 0)) == [*range(12, 18)]
+
+
+def test_compaction_widens_neither_of_two_gaps(two_gaps):
+    log = accept_loss(two_gaps, {**COMPACT, "internal.segment.bytes": "300"})
+    log.producers.by_id.clear()  # The last batch of an active producer would be kept anyway.
+    for _ in range(12):
+        two_gaps.advance(MINUTE_MS)
+    assert offsets(read(log, 6).records) == []
+    assert damage(two_gaps.kill()) is None

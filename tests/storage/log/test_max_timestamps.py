@@ -88,3 +88,18 @@ def test_time_indexes_of_an_earlier_release_are_rebuilt(disk, clock, tmp_path, m
     retention.apply(log, now + 8 * DAY_MS)
     assert log.log_start_offset == 2
     office.release()
+
+
+def test_upgrade_rebuilds_the_time_indexes_of_later_logs_and_segments(office, monkeypatch):
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr(max_timestamps, "is_unset", lambda *_: False)
+        for partition in range(2):
+            log = office.manager.create("t", partition, ID_A)
+            log.append_as_follower(timed(NOW))
+            log.roll()
+            log.append_as_follower(timed(NOW, base_offset=1))
+            log.append_as_follower(timed(NOW + 10 + partition, header=-1, base_offset=2))
+            log.roll()
+        office.manager.close(1)
+    office.disk.remove(f"{office.roots[0]}/{max_timestamps.MARKER}")
+    assert [log.segments[1].max_timestamp for log in office.open().logs()] == [NOW + 10, NOW + 11]

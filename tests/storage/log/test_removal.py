@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from blumfeld.env.clock import ManualClock
-from blumfeld.env.faulty_disk import FaultyDisk
+from blumfeld.env.faulty_disk import FaultyDisk, PowerCut
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.causes import DeletionCause, StrayCause
@@ -364,3 +364,26 @@ def test_interrupted_split_of_the_last_segment_is_completed(bench: LogHarness) -
     bench.write(f"{2:020}.log.swap", data[2000:])
     assert [segment.base_offset for segment in bench.open().segments] == [0, 2]
     assert bench.read_all() == [0, 1, 2, 3]
+
+
+def test_two_new_segments_replace_the_old_ones_together_or_not_at_all(clock: ManualClock) -> None:
+    before, after = list(range(10)), [2, 5, 6, 7, 8, 9]
+    for calls in range(0, 200, 3):
+        disk = FaultyDisk(calls)
+        disk.make_directories("/data")
+        disk.sync_directory("/")
+        bench = fill(LogHarness(disk, clock, "/data"))
+        bench.log.flush()
+        old = bench.log.segments[:2]
+        new = [rewrite(bench.log, [segment], {2, 5}) for segment in old]
+        disk.cut_power_after(calls)
+        with contextlib.suppress(PowerCut):
+            replace_segments(bench.log, new, old)
+            break
+        disk.crash()
+        bench.reopen(recovery_point=10)
+        assert bench.read_all() in (before, after)
+    disk.crash()
+    assert not [name for name in bench.names() if name.endswith((".cleaned", ".swap"))]
+    bench.reopen(recovery_point=10)
+    assert bench.read_all() == after

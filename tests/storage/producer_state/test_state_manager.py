@@ -214,3 +214,34 @@ def test_marker_is_read_with_or_without_headers() -> None:
     for kind, aborted in ((0, True), (1, False)):
         assert read(kind) == read(kind, headers=(Header("added", None),)) == (aborted, 9, NOW)
     assert read(2) is None, "another control type of the same size is not a marker"
+
+
+def test_each_verification_expires_by_its_own_age(bench: LogHarness) -> None:
+    states = bench.log.producers
+    for producer_id, age_ms in ((1, 999), (2, 1000), (3, 5000)):
+        states.start_verification(producer_id, 0, 0, NOW - age_ms)
+    states.expire(NOW, 1000)
+    assert list(states.verifications) == [1]
+
+
+def test_every_producer_without_a_timestamp_is_idle_only_from_the_first_check(bench: LogHarness) -> None:
+    for producer_id in (1, 2):
+        bench.append(sent(0, producer_id=producer_id, timestamp=-1))
+    assert bench.log.producers.expire(NOW, 1000) == 0
+    assert bench.log.producers.expire(NOW + 1000, 1000) == 2
+
+
+def test_batch_without_a_producer_does_not_exempt_the_next_from_the_sequence_check(bench: LogHarness) -> None:
+    bench.append(batch() + sent(0))
+    assert bench.append(batch() + sent(0)).duplicate
+    assert bench.try_append(batch() + sent(5)).error is OUT_OF_ORDER
+
+
+def test_older_snapshot_replaces_a_corrupt_one(bench: LogHarness) -> None:
+    bench.append(sent(0, producer_id=1))
+    bench.log.roll()
+    bench.append(sent(0, producer_id=2))
+    bench.log.close()
+    bench.overwrite(f"{2:020}.snapshot", 20, b"\xff")
+    log = bench.open(clean=True, log_start_offset=1)  # Only the snapshots still have producer 1.
+    assert set(log.producers.by_id) == {1, 2}

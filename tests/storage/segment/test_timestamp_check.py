@@ -12,8 +12,9 @@ from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.storage.log.unified_log import Log
+from blumfeld.storage.segment.timestamp_check import TimestampCheck, TimestampChecker
 from tests.storage.builders import sized_batch
-from tests.storage.manager_harness import ID_A, MINUTE_MS, LogManagerHarness, ManualExecutor
+from tests.storage.manager_harness import ID_A, MINUTE_MS, LogManagerHarness, ManualExecutor, four_logs
 
 DAY_MS = 24 * 60 * MINUTE_MS
 
@@ -128,3 +129,18 @@ def test_retention_waits_for_the_check_of_each_of_two_segments(harness: LogManag
     log = reopened(harness, log.segments[0].time_index.path, lambda index: bytes(3) + index[3:])
     run_retention(harness)
     assert log.log_start_offset == 0
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_all_checks_of_a_group_run_or_are_cancelled(jbod: LogManagerHarness, is_closed: bool) -> None:
+    logs, executor = four_logs(jbod), ManualExecutor()
+    checker = TimestampChecker(executor, lambda: None)
+    for log in logs:
+        log.active.set_max_timestamp(1, 0)  # as a corrupt time index would
+        checker.add(TimestampCheck(log, log.active))
+    checker.start()
+    if is_closed:
+        checker.close()
+    executor.run()
+    assert checker.collect() == logs
+    assert [log.active.max_timestamp for log in logs] == [1 if is_closed else jbod.clock.time_ms()] * 4

@@ -1,0 +1,41 @@
+"""Several moves between log directories that run at the same time."""
+
+import asyncio
+import errno
+
+import pytest
+
+from blumfeld.env.memory_disk import MemoryDisk
+from tests.cluster.replica.logs_harness import Broker
+from tests.helpers.waiting import DEFAULT_TIMEOUT_S, until
+from tests.storage.manager_harness import ID_A, ID_B
+
+
+@pytest.fixture
+async def broker():
+    """A broker whose moves of t-0 to /b and of u-0 to /c both wait for the controller."""
+    broker = Broker(MemoryDisk(), "/a", "/b", "/c")
+    for name, topic_id, destination in zip("tu", (ID_A, ID_B), broker.logs.directories[1:], strict=True):
+        topic, partition = broker.topic(topic_id)
+        topic.name = name
+        broker.commit(topic, partition)
+        broker.replicas.log_dir_mover.start_move(broker.replicas.find(topic_id, 0), destination)
+    await until(lambda: len(broker.reported) == 2)
+    yield broker
+    await broker.replicas.stop()
+    broker.office.release()
+
+
+@pytest.mark.parametrize(("failed", "still_moving"), [(1, "u"), (2, "t")])
+async def test_only_the_move_to_a_failed_directory_is_cancelled(broker, failed, still_moving):
+    broker.logs.directories[failed].fail(OSError(errno.EIO, "Input/output error"), "writing")
+    broker.replicas.directory_failed()
+    await until(lambda: len(broker.replicas.log_dir_mover) == 1)
+    assert [log.topic for log in broker.logs.futures] == [still_moving]
+    assert broker.reported[-1] == broker.logs.first_directory_id
+
+
+async def test_stop_ends_all_moves_and_keeps_their_future_logs(broker):
+    await asyncio.wait_for(broker.replicas.stop(), DEFAULT_TIMEOUT_S)
+    assert asyncio.all_tasks() == {asyncio.current_task()}
+    assert [log.topic for log in broker.logs.futures] == ["t", "u"]
