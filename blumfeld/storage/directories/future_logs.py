@@ -367,8 +367,11 @@ class FutureLogs:
     def finish(self) -> None:
         """Complete the log directory moves that have been swapped: flush each new log and delete the log it replaced.
 
-        Call this before a clean shutdown. It blocks and may raise OSError.
+        Call this before a clean shutdown. It blocks. A replaced log is kept if its new log is damaged or cannot be
+        flushed.
         """
         for key in list(self._former):
-            self._current[key].flush()
-            self.drop_former(*key)
+            if key in self._current:
+                with suppress(OSError):  # The flush has reported the error to its log directory.
+                    self._current[key].flush()
+                    self.drop_former(*key)

@@ -365,3 +365,24 @@ def test_removing_one_of_three_copies_keeps_the_others(three_copies, removed):
     manager.remove(stored, DeletionCause.REMOVED_REPLICA)
     assert stored_paths(manager) == before - {stored.log.directory}
     assert manager.get("t", 0) is not None
+
+
+@pytest.mark.parametrize("accident", ["disk error", "deleted segment"])
+def test_shutdown_completes_a_move_although_the_new_log_of_another_has_failed(clock, accident):
+    harness = LogManagerHarness(FaultyDisk(0, clock=clock), clock, "/a", "/b", "/c")
+    source, *destinations = harness.manager.directories
+    for partition, destination in enumerate(destinations):
+        log = harness.manager.create("t", partition, ID_A, directory_id=source.id)
+        fill(log, clock=clock)
+        future = harness.manager.create_future(log, destination)
+        future_logs.prepare(future)
+        future_logs.append_from(future, log, read(log, 0).records)
+        harness.manager.swap_future("t", partition)
+    if accident == "disk error":
+        harness.disk.inject(errno.EIO, "sync", "/b/")
+    else:
+        harness.disk.remove(f"/b/t-0/{0:020}.log")
+        harness.advance(5 * MINUTE_MS)
+        harness.advance()
+    harness.manager.close(1)
+    assert names(harness, 0) == ["t-0"], "only the log without a durable copy must remain"
