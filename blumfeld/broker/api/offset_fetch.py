@@ -53,11 +53,10 @@ def offset_fetch(broker: Broker, context: Context, request: OffsetFetchRequest) 
             return OffsetFetchResponse(groups=groups)
         return _single_group_response(groups[0], request.groups[0], version)
 
-    found = [parts for parts in replies if isinstance(parts, list)]
-    if len(found) == len(replies):
-        results = [part for parts in found for part in parts if isinstance(part, OffsetFetchResponse)]
-        if len(results) == len(replies):
-            return respond(results)
+    unsplit = [parts[0] for parts in replies if isinstance(parts, list) and len(parts) == 1]
+    results = [reply for reply in unsplit if isinstance(reply, OffsetFetchResponse)]
+    if len(results) == len(replies):
+        return respond(results)
 
     async def respond_later() -> OffsetFetchResponse:
         return respond([_merge([await maybe_await(part) for part in await maybe_await(parts)]) for parts in replies])

@@ -6,6 +6,8 @@ import asyncio
 
 import pytest
 
+from blumfeld.concurrency import budgets
+from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.coordinator.group.member import Client
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
@@ -163,3 +165,36 @@ async def test_a_share_group_has_no_offsets_and_no_error(version: int, *, names_
         assert result.error_code == ErrorCode.NONE
         found = [[(p.committed_offset, p.metadata, p.error_code) for p in each.partitions] for each in result.topics]
         assert found == ([[(-1, "", ErrorCode.NONE)]] if names_topics else [])
+
+
+async def test_version_1_reports_a_group_error_for_every_partition() -> None:
+    async with Brokers(2) as brokers:
+        wanted = [OffsetFetchRequest.Topic(name=name, partition_indexes=[0, 1]) for name in "ab"]
+        response = await brokers.call(2, OffsetFetchRequest(group_id="g", topics=wanted), 1)
+        errors = {(t.name, p.partition_index): p.error_code for t in response.topics for p in t.partitions}
+        assert errors == dict.fromkeys([("a", 0), ("a", 1), ("b", 0), ("b", 1)], ErrorCode.NOT_COORDINATOR)
+
+
+@pytest.mark.parametrize("step", [1, -1])
+@pytest.mark.parametrize("partitions_per_part", [1, 2, 4, 100])
+async def test_large_group_is_fetched_beside_a_group_with_a_pending_commit(monkeypatch, partitions_per_part, step):
+    monkeypatch.setattr(budgets, "REQUEST_PARTITIONS", partitions_per_part)
+    async with Brokers(2, replicas=(1, 2)) as brokers:
+        assert brokers.groups[1].partition_for("g") != brokers.groups[1].partition_for("h")
+        topics = [("a", [0, 1, 2]), ("b", [0, 1]), ("c", [0])]
+        for name, indexes in topics:
+            brokers.world.create_topic([1], partitions=len(indexes), name=name)
+        committing = brokers.start(1, commit(*topics), 9)
+        brokers.replicate()
+        assert [(t.name, [p.partition_index for p in t.partitions]) for t in (await committing).topics] == topics
+
+        committing = brokers.start(1, commit(("b", [1]), group_id="h"), 9)
+        request = OffsetFetchRequest(groups=[Group(group_id=name, topics=None) for name in "gh"[::step]])
+        fetching = brokers.start(1, request, 9)
+        brokers.replicate()
+        await committing
+        groups = (await maybe_await(fetching)).groups[::step]
+        assert [group.group_id for group in groups] == ["g", "h"]
+        large, pending = ([(t.name, [p.committed_offset for p in t.partitions]) for t in g.topics] for g in groups)
+        assert large == [("a", [10, 11, 12]), ("b", [10, 11]), ("c", [10])]
+        assert pending == [("b", [11])]
