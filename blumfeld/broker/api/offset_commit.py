@@ -122,9 +122,9 @@ def _merged(responses: list[OffsetCommitResponse], rejected: list[OffsetCommitRe
 
     The response has one entry per topic.
     """
-    by_topic = {(topic.name, topic.topic_id): topic for topic in rejected}
-    for response in responses:
-        for topic in response.topics:
+    by_topic: dict[tuple[str, bytes], OffsetCommitResponseTopic] = {}
+    for topics in (rejected, *(response.topics for response in responses)):
+        for topic in topics:
             known = by_topic.setdefault((topic.name, topic.topic_id), topic)
             if known is not topic:
                 known.partitions.extend(topic.partitions)

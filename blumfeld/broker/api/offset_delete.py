@@ -58,8 +58,8 @@ def _merged(response: OffsetDeleteResponse, rejected: list[_TopicResponse]) -> O
     """
     if response.error_code != ErrorCode.NONE:
         return OffsetDeleteResponse(error_code=response.error_code, topics=[])
-    results = {topic.name: topic for topic in rejected}
-    for topic in response.topics:
+    results: dict[str, _TopicResponse] = {}
+    for topic in (*rejected, *response.topics):
         known = results.setdefault(topic.name, topic)
         if known is not topic:
             known.partitions.extend(topic.partitions)
