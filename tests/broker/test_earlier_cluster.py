@@ -10,6 +10,7 @@ import pytest
 from blumfeld.broker import earlier_cluster
 from blumfeld.control.endpoints import snapshots, state
 from blumfeld.protocol.keys import ApiKey
+from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.testing.simulation.cluster import CONTROLLER_PORT, SimulatedCluster
 from blumfeld.testing.simulation.universe import Universe
@@ -112,6 +113,18 @@ def test_evidence_gives_one_warning_that_names_the_client(start, evidence):
     for request in (CONCLUSIVE | FIRST_RUN_ONLY).values():
         world.send(*request)
     assert world.warnings() == [warning]
+
+
+def test_harmless_evidence_does_not_hide_or_delay_a_foreign_topic_id(start):
+    world = start()
+    deleted = world.create("deleted")
+    world.send(ApiKey.DELETE_TOPICS, {"topics": [{"name": "deleted"}]})
+    world.send(*heartbeat())
+    world.send(*JOIN)
+    topics = [{"topic_id": topic_id, "name": None} for topic_id in ("orders", deleted, UNKNOWN_ID)]
+    world.send(ApiKey.METADATA, {"topics": topics})
+    [warning] = world.warnings(after_s=7)
+    assert uuid_to_text(UNKNOWN_ID) in warning
 
 
 def test_only_conclusive_evidence_counts_after_the_first_run(start):

@@ -6,6 +6,7 @@ import asyncio
 import logging
 import struct
 from collections.abc import AsyncIterator
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -140,6 +141,24 @@ async def test_override_replaces_the_per_ip_limit(scenes: list[ListenerHarness],
 def test_malformed_override_is_rejected(override: str) -> None:
     with pytest.raises(ConfigError, match=r"max\.connections\.per\.ip\.overrides.*address:count"):
         ConnectionLimits(configured(max_connections_per_ip_overrides=override))
+
+
+async def test_each_override_applies_to_all_addresses_of_its_host() -> None:
+    addresses = {"one": ["10.0.0.1"], "two": ["10.0.0.2", "::2"]}
+    config = configured(max_connections_per_ip="1", max_connections_per_ip_overrides="one:2,two:3")
+    limits = ConnectionLimits(config)
+    await limits.resolve_overrides(config, Mock(**{"names.addresses": AsyncMock(side_effect=addresses.get)}))
+    for host, limit in (("10.0.0.1", 2), ("10.0.0.2", 3), ("::2", 3), ("10.0.0.3", 1)):
+        assert [limits.admit(object(), "A", host) for _ in range(5)].count(None) == limit, host
+
+
+@pytest.mark.parametrize("setting", ["max_connections_per_ip", "listener_name_b_max_connections"])
+def test_closed_connection_frees_exactly_one_slot(setting: str) -> None:
+    limits = ConnectionLimits(configured(listener_name_a_max_connections="1", **{setting: "3"}))
+    connections = [object() for _ in range(5)]
+    assert [limits.admit(connection, "B", "::1") for connection in connections].count(None) == 3
+    limits.remove(connections[0])
+    assert [limits.admit(object(), "B", "::1") for _ in range(5)].count(None) == 1
 
 
 async def test_unresolvable_override_host_is_rejected() -> None:

@@ -32,13 +32,15 @@ PROPERTIES = {
 
 
 @contextmanager
-def simulated_broker(properties, *, controllers=0):
-    """Start a broker with its three coordinators. It is also the controller, unless `controllers` is set."""
+def simulated_broker(properties, *, brokers=1, controllers=0):
+    """Start a cluster with its three coordinators, and yield broker 1. Without `controllers`, the brokers vote."""
     universe = Universe(0)
     # A broker takes time and randomness from its `Env`. Patching them in all modules would dominate each short run.
     universe.library = SimpleNamespace(applied=nullcontext, patch_aiokafka=lambda: None)
     try:
-        cluster = SimulatedCluster(universe, controllers=controllers, properties=PROPERTIES | properties)
+        cluster = SimulatedCluster(
+            universe, brokers=brokers, controllers=controllers, properties=PROPERTIES | properties
+        )
         universe.run(cluster.start())
         broker = SimulatedBroker(cluster.nodes[1])
         broker.run(broker.load_coordinators())
@@ -68,7 +70,7 @@ class SimulatedBroker:
         """Send a request, by default in its latest version, and return the response if there is one."""
         dispatcher = self._dispatcher(listener)
         version = dispatcher._table[key].last_version if version is None else version
-        request = self._build(request_class(key), fields, version)
+        request = build_struct(request_class(key), fields, version, self.topic)
         frame = bytearray(b"".join(encode_request(key, version, 0, "test", request))[4:])
         peer = Peer(0, listener, "127.0.0.1", self._host.address, PORT, Principal("User", user))
         peer.client_information.software, peer.client_information.version = software
@@ -86,9 +88,10 @@ class SimulatedBroker:
         assert not errors_in(response), response
         return response
 
-    async def create_topics(self, *names):
+    async def create_topics(self, *names, partitions=1):
         """Create those of the topics that do not exist."""
-        topics = [{"name": n, "num_partitions": 1, "replication_factor": 1} for n in names if not self.topic(n)]
+        layout = {"num_partitions": partitions, "replication_factor": 1}
+        topics = [{"name": name} | layout for name in names if not self.topic(name)]
         if topics:
             await self.require(ApiKey.CREATE_TOPICS, {"topics": topics})
 
@@ -107,22 +110,23 @@ class SimulatedBroker:
         [server] = self._node._controller_listeners if listener == "CONTROLLER" else self._node.broker._serving
         return server.dispatcher
 
-    def _build(self, struct_type, values, version):
-        """Build a struct from nested dictionaries, without the fields of other versions. A topic ID may be a name."""
-        struct, fields = struct_type(), {field.name: field for field in struct_type.fields}
-        defaults = {"timeout_ms": 30_000} if "timeout_ms" in fields else {}
-        for name, value in (defaults | values).items():
-            field = fields[name]
-            if version not in field.versions:
-                continue
-            if name == "topic_id" and isinstance(value, str):
-                value = self.topic(value).id
-            elif isinstance(value, dict):
-                value = self._build(field.type, value, version)
-            elif value and isinstance(field.type, type):
-                value = [self._build(field.type, item, version) for item in value]
-            setattr(struct, name, value)
-        return struct
+
+def build_struct(struct_type, values, version, find_topic=None):
+    """Build a struct from nested dictionaries, without the fields of other versions. A topic ID may be a name."""
+    struct, fields = struct_type(), {field.name: field for field in struct_type.fields}
+    defaults = {"timeout_ms": 30_000} if "timeout_ms" in fields else {}
+    for name, value in (defaults | values).items():
+        field = fields[name]
+        if version not in field.versions:
+            continue
+        if name == "topic_id" and isinstance(value, str):
+            value = find_topic(value).id
+        elif isinstance(value, dict):
+            value = build_struct(field.type, value, version, find_topic)
+        elif value and isinstance(field.type, type):
+            value = [build_struct(field.type, item, version, find_topic) for item in value]
+        setattr(struct, name, value)
+    return struct
 
 
 def structs_in(struct):

@@ -21,7 +21,7 @@ from blumfeld.testing.cluster_state import ClusterState
 from blumfeld.testing.helpers import polling
 from blumfeld.testing.simulation.cluster import PORT, SimulatedCluster
 from blumfeld.testing.simulation.universe import Universe
-from tests.helpers.simulated_broker import PROPERTIES, SimulatedBroker
+from tests.helpers.simulated_broker import PROPERTIES, SimulatedBroker, build_struct
 from tests.helpers.simulated_kafka import SimulatedKafka
 
 SUBSCRIPTION = struct.pack(">hih6si", 0, 1, 6, b"orders", -1)
@@ -129,7 +129,7 @@ class RawClient(asyncio.Protocol):
 
     def start(self, key, fields, version=3):
         """Send a request without waiting for its response."""
-        request = self._broker._build(request_class(key), fields, version)
+        request = build_struct(request_class(key), fields, version, self._broker.topic)
         self._received = b""
         self._settle(lambda: self._transport.write(b"".join(encode_request(key, version, 0, self._client_id, request))))
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -15,6 +16,7 @@ from blumfeld.broker.api.alter_configs import alter_configs
 from blumfeld.broker.api.describe_configs import describe_configs
 from blumfeld.broker.api.incremental_alter_configs import incremental_alter_configs
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
@@ -23,6 +25,7 @@ from blumfeld.security.principal import Principal
 from tests.broker.api.admin_harness import Admin
 from tests.cluster.controller.harness import uuid
 from tests.helpers.certificates import LOCAL_HOSTS, Certificates
+from tests.helpers.simulated_broker import simulated_broker
 from tests.helpers.waiting import until
 
 TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP = 2, 4, 8, 16, 32
@@ -59,7 +62,7 @@ async def test_batched_describe_matches_individual_describes(admin: Admin) -> No
 
 async def test_jaas_config_of_an_existing_listener_cannot_be_changed() -> None:
     name = "listener.name.{}.plain.sasl.jaas.config"
-    admin = Admin(properties={"listeners": "SASL_PLAINTEXT://:9092", name.format("sasl_plaintext"): "a"})
+    admin = Admin(properties={"listeners": "SSL://:9091,SASL_PLAINTEXT://:9092", name.format("sasl_plaintext"): "a"})
     admin.with_brokers(1)
     for listener, text, code in (("sasl_plaintext", "b", 42), ("sasl_plaintext", "a", 0), ("new", "b", 0)):
         config = IncrementalAlterConfigsRequest.Resource.Config(
@@ -249,6 +252,12 @@ REFUSED: dict[str, tuple[int, str, list[tuple[str, int, str | None]], str]] = {
         [("broker.session.timeout.ms", SET, "5")],
         "Cannot update these configs dynamically: [broker.session.timeout.ms]",
     ),
+    "two fixed": (
+        BROKER,
+        "1",
+        [("node.id", SET, "5"), ("broker.rack", SET, "a")],
+        "Cannot update these configs dynamically: [broker.rack, node.id]",
+    ),
     "value": (
         BROKER,
         "1",
@@ -298,6 +307,8 @@ async def test_invalid_changes_are_rejected_without_the_controller(admin: Admin,
     kind, name, changes, message = REFUSED[case]
     code = ErrorCode.INVALID_CONFIG if case.endswith(" list") else ErrorCode.INVALID_REQUEST
     assert await change(admin, kind, name, *changes) == (code, message)
+    valid = ("blumfeld.broker.admission", DELETE, None) if kind == BROKER_LOGGER else ("a.plugin.setting", SET, "1")
+    assert await change(admin, kind, name, valid, *changes) == (code, message)
     assert admin.channel.requests == []
 
 
@@ -327,6 +338,27 @@ async def test_standard_and_original_logger_names_share_one_level(admin, logger)
         assert logger.level == getattr(logging, level)
         listed = await values(admin, BROKER_LOGGER, "1")
         assert listed[standard] == listed[logger.name] == (level, LOGGER_SOURCE)
+
+
+def test_controller_changes_its_own_log_levels_beside_other_resources(logger, request) -> None:
+    other = logging.getLogger("blumfeld.broker.stream")
+    request.addfinalizer(lambda: other.setLevel(logging.NOTSET))
+    levels = [{"name": logger.name, "value": "DEBUG"}, {"name": other.name, "value": "ERROR"}]
+    resources = [
+        {"resource_type": BROKER_LOGGER, "resource_name": "2", "configs": levels},
+        {"resource_type": TOPIC, "resource_name": "missing"},
+        {"resource_type": BROKER_LOGGER, "resource_name": "1", "configs": levels},
+    ]
+    with simulated_broker({}) as node:
+        response = node.run(
+            node.send(ApiKey.INCREMENTAL_ALTER_CONFIGS, {"resources": resources}, listener="CONTROLLER")
+        )
+        assert (logger.level, other.level) == (logging.DEBUG, logging.ERROR)
+    assert {result.resource_name: result.error_code for result in response.responses} == {
+        "2": ErrorCode.INVALID_REQUEST,
+        "missing": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+        "1": ErrorCode.NONE,
+    }
 
 
 async def test_logger_level_changes_are_atomic(admin: Admin, logger: logging.Logger) -> None:
@@ -392,6 +424,60 @@ async def test_alter_configs_replaces_all_configs(admin: Admin) -> None:
     assert admin.broker.image.configs.of_topic("orders") == {"segment.bytes": "2000000"}
     response = await admin.call(alter_configs, request(BROKER, "1", "node.id", "2"))
     assert response.responses[0].error_message == "Cannot update these configs dynamically: [node.id]"
+
+
+async def replace_broker_configs(admin: Admin, *configs: tuple[str, str | None]) -> str | None:
+    """Send an AlterConfigs request for broker 1, and return its error message."""
+    entries = [AlterConfigsRequest.Resource.Config(name=name, value=value) for name, value in configs]
+    resource = AlterConfigsRequest.Resource(resource_type=BROKER, resource_name="1", configs=entries)
+    [result] = (await admin.call(alter_configs, AlterConfigsRequest(resources=[resource]))).responses
+    return result.error_message if result.error_code else None
+
+
+PROTOCOL_MAP = "listener.security.protocol.map"
+TWO_LISTENERS = {
+    "listeners": "A://127.0.0.1:1,B://127.0.0.1:2",
+    "inter.broker.listener.name": "A",
+    PROTOCOL_MAP: "A:PLAINTEXT,B:PLAINTEXT,C:PLAINTEXT,CONTROLLER:PLAINTEXT",
+}
+THIRD_LISTENER = ("listeners", TWO_LISTENERS["listeners"] + ",C://127.0.0.1:3")
+
+
+@pytest.mark.parametrize(
+    ("configs", "complaint"),
+    [
+        ([("log.retention.ms", "5")], None),
+        ([("log.retention.ms", None)], "Null value not supported for : log.retention.ms"),
+        ([("log.retention.ms", "0")], "at least 1, or -1"),
+        ([("background.threads", "6")], "duplicate config keys"),
+        ([("listeners", "A://127.0.0.1:1,C://127.0.0.1:2")], None),  # C takes over the port of B.
+        ([THIRD_LISTENER], "addresses that this broker can bind"),
+        ([THIRD_LISTENER, ("listener.name.b.sasl.custom", "1")], "SASL settings of an open listener cannot change"),
+        ([(PROTOCOL_MAP, "A:PLAINTEXT,B:SSL,CONTROLLER:PLAINTEXT")], "keeps the entry B:PLAINTEXT"),
+    ],
+)
+async def test_alter_configs_validates_every_config_and_listener(configs, complaint) -> None:
+    admin = Admin(properties=TWO_LISTENERS).with_brokers(1)
+    admin.broker.env = Mock(clock=admin.clock, **{"network.listen": AsyncMock(side_effect=OSError("port in use"))})
+    configs = [("background.threads", "5"), *configs]
+    message = await replace_broker_configs(admin, *configs)
+    assert message is None if complaint is None else complaint in message
+    assert admin.broker.image.configs.of_broker(1) == ({} if complaint else dict(configs))
+
+
+async def test_violated_rule_about_other_configs_does_not_hide_an_invalid_change() -> None:
+    admin = Admin(properties={"replica.fetch.wait.max.ms": "99999"}).with_brokers(1)
+    assert await replace_broker_configs(admin, ("log.retention.ms", "5")) is None
+    assert "log.retention.ms" in await replace_broker_configs(admin, ("log.retention.ms", "0"))
+
+
+async def test_key_store_of_every_listener_is_validated(tmp_path: Path) -> None:
+    certificates = Certificates(tmp_path)
+    properties = {**certificates.server_properties(), **TWO_LISTENERS, PROTOCOL_MAP: "A:SSL,B:SSL,CONTROLLER:SSL"}
+    admin = Admin(properties=properties).with_brokers(1)
+    key_store = ("listener.name.b.ssl.keystore.location", SET, str(certificates.client))
+    _, message = await change(admin, BROKER, "1", ("background.threads", SET, "5"), key_store)
+    assert "DistinguishedName does not match" in message
 
 
 async def test_new_key_store_is_validated_before_it_is_accepted(tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from blumfeld.storage.log.log_config import LogConfig
-from tests.cluster.fake_cluster import FakeCluster, context
+from tests.cluster.fake_cluster import FakeCluster, batch, context
 
 
 @pytest.fixture
@@ -94,3 +94,26 @@ async def test_leader_change_fails_a_waiting_request(world: FakeCluster) -> None
     response = delete(world, 1)
     world.elect(2, [1, 2])
     assert outcome(await asyncio.wait_for(response, 60)) == (ErrorCode.NOT_LEADER_OR_FOLLOWER, -1)
+
+
+async def test_each_partition_waits_for_its_own_followers() -> None:
+    world = FakeCluster(3)
+    purgatory = world[1].with_purgatory()
+    followers = {"slow": 3, "quick": 2, "also-slow": 3}
+    for name, follower in followers.items():
+        world.create_topic([1, follower], name=name)
+        world[1].partition(0, name).append_as_leader(batch("a"), acks=1, now=0.0, now_ms=world.clock.time_ms())
+    world.replicate()
+    partitions = [DeleteRecordsRequest.Topic.Partition(partition_index=0, offset=1)]
+    topics = [DeleteRecordsRequest.Topic(name=name, partitions=partitions) for name in (*followers, "slow")]
+    request = DeleteRecordsRequest(topics=topics, timeout_ms=500)
+    waiting = delete_records(world[1].broker, context(ApiKey.DELETE_RECORDS, 2), request)
+    world[2].fetch(world[1], times=3)
+    world.clock.advance(1)
+    purgatory.expire()
+    assert waiting.done()
+    assert {topic.name: topic.partitions[0].error_code for topic in waiting.result().topics} == {
+        "slow": ErrorCode.REQUEST_TIMED_OUT,
+        "quick": ErrorCode.NONE,
+        "also-slow": ErrorCode.REQUEST_TIMED_OUT,
+    }

@@ -22,7 +22,7 @@ from tests.cluster.controller.requests import register_controller
 
 @pytest.fixture
 def admin() -> Admin:
-    return Admin(properties={"controller.listener.names": "CONTROLLER"}).with_brokers(1, 2)
+    return Admin(properties={"controller.listener.names": "OTHER,CONTROLLER"}).with_brokers(2, 1)
 
 
 def cluster(**changes: Any) -> DescribeClusterRequest:
@@ -43,11 +43,12 @@ async def test_fenced_brokers_are_included_only_on_request(admin: Admin) -> None
 
 
 async def test_controllers_are_described_by_controller_listeners(admin: Admin) -> None:
-    register_controller(admin.controller, 9, (7, 30))
+    for controller_id in (9, 7):
+        register_controller(admin.controller, controller_id, (7, 30))
     admin.catch_up()
     admin.listener = "CONTROLLER"
     response = await admin.call(describe_cluster, cluster(endpoint_type=2))
-    assert [(b.broker_id, b.host, b.port) for b in response.brokers] == [(9, "h", 1)]
+    assert [(b.broker_id, b.host, b.port) for b in response.brokers] == [(7, "h", 1), (9, "h", 1)]
     assert (response.controller_id, response.endpoint_type) == (9, 2)
     admin.channel.leader_id = 8
     assert (await admin.call(describe_cluster, cluster(endpoint_type=2))).controller_id == -1
@@ -113,8 +114,8 @@ async def test_unknown_and_invalid_topic_names_return_errors(admin: Admin) -> No
 @pytest.mark.parametrize("cursor", [("b", 0), ("a", -1)])
 async def test_invalid_cursor_is_rejected(admin: Admin, cursor: tuple[str, int]) -> None:
     admin.with_topic("a", 1, 1)
-    response = await admin.call(describe_topic_partitions, topics("a", cursor=cursor))
-    assert [(t.name, t.error_code) for t in response.topics] == [("a", ErrorCode.INVALID_REQUEST)]
+    response = await admin.call(describe_topic_partitions, topics("a", "c", cursor=cursor))
+    assert [(t.name, t.error_code) for t in response.topics] == [(name, ErrorCode.INVALID_REQUEST) for name in "ac"]
 
 
 # ListConfigResources
@@ -143,7 +144,7 @@ async def test_resources_are_listed_by_type(admin: Admin) -> None:
     assert [r.resource_name for r in response.config_resources] == ["orders"]
     response = await admin.call(list_config_resources, ListConfigResourcesRequest(), 0)
     assert [r.resource_name for r in response.config_resources] == ["metrics"]
-    response = await admin.call(list_config_resources, ListConfigResourcesRequest(resource_types=[77]))
+    response = await admin.call(list_config_resources, ListConfigResourcesRequest(resource_types=[2, 77]))
     assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
 
 

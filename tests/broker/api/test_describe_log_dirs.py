@@ -12,6 +12,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.describe_log_dirs import DescribeLogDirsRequest
 from tests.cluster.fake_cluster import FakeCluster, context
+from tests.helpers.simulated_broker import simulated_broker
 
 
 @pytest.fixture
@@ -55,3 +56,28 @@ def test_partition_sizes_are_reported_per_directory(world: FakeCluster) -> None:
     asked = DescribeLogDirsRequest(topics=[DescribeLogDirsRequest.Topic(topic="t", partitions=[1])])
     response = describe_log_dirs(broker, context(ApiKey.DESCRIBE_LOG_DIRS, 4), asked)
     assert [data.partition_index for data in response.results[0].topics[0].partitions] == [1]
+
+
+def test_each_requested_replica_that_is_moving_is_listed_in_both_directories() -> None:
+    async def locations(topics):
+        response = await broker.require(ApiKey.DESCRIBE_LOG_DIRS, {"topics": topics})
+        return {
+            (topic.name, partition.partition_index, partition.is_future_key): result.log_dir
+            for result in response.results
+            for topic in result.topics
+            for partition in topic.partitions
+        }
+
+    async def check():
+        await broker.create_topics("a", "b", partitions=2)
+        topics = [{"topic": "a", "partitions": [0, 1]}, {"topic": "b", "partitions": [1]}]
+        current = await locations(topics)
+        assert set(current) == {("a", 0, False), ("a", 1, False), ("b", 1, False)}
+        future = {(name, index, True): other[path] for (name, index, _), path in current.items()}
+        moves = [{"path": to, "topics": [{"name": name, "partitions": [i]}]} for (name, i, _), to in future.items()]
+        await broker.require(ApiKey.ALTER_REPLICA_LOG_DIRS, {"dirs": moves})
+        assert await locations(topics) == current | future
+
+    other = {"/data/1": "/data/2", "/data/2": "/data/1"}
+    with simulated_broker({"log.dirs": ",".join(other)}) as broker:
+        broker.run(check())

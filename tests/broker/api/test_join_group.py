@@ -93,7 +93,8 @@ async def test_old_version_join_waits_for_the_other_members() -> None:
 
 
 KAFKA_PYTHON = ("kafka-python", "3.0.13")
-ORDERS = {"name": "range", "metadata": b"\0\0\0\0\0\1\0\6orders"}
+ORDERS = {"name": "range", "metadata": b"\0\0\0\0\0\2\0\x12__consumer_offsets\0\6orders"}
+"""A subscription to a topic that exists, and to one that the test creates later."""
 
 
 @pytest.mark.parametrize(

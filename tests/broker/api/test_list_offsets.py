@@ -210,6 +210,13 @@ async def finish(task: asyncio.Future[ListOffsetsResponse], gate: Gate) -> list[
     return [(p.partition_index, p.error_code, p.offset, p.timestamp) for p in response.topics[0].partitions]
 
 
+async def test_each_deferred_lookup_fills_in_its_own_partition(packed: FakeCluster, gate: Gate) -> None:
+    later = build_batch([Record(i, T0 + 10 + i, None, b"x" * 100, ()) for i in range(3)], codec=Codec.GZIP)
+    packed[1].partition(0).append_as_leader(later, acks=1, now=0.0, now_ms=packed.clock.time_ms())
+    task = begin(packed, (1, T0 + 1), (0, T0 + 11))
+    assert await finish(task, gate) == [(1, ErrorCode.NONE, 1, T0 + 1), (0, ErrorCode.NONE, 4, T0 + 11)]
+
+
 async def test_timestamp_lookup_does_not_block_the_event_loop(packed: FakeCluster, gate: Gate) -> None:
     task = begin(packed, (1, T0 + 1))
     await gate.wait_until_reached()

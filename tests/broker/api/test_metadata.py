@@ -72,6 +72,23 @@ async def test_recently_fenced_broker_is_still_listed(admin: Admin) -> None:
     assert [(b.node_id, b.port) for b in response.brokers] == [(1, 19092), (2, 9002)]
 
 
+async def test_each_fenced_broker_is_listed_for_its_own_grace_period() -> None:
+    admin = Admin().with_brokers(5, 4, 3, 2, 1)
+    for fenced, listed in (([4], [1, 2, 3, 4, 5]), ([3, 2], [1, 2, 3, 5]), ([], [1, 5])):
+        for broker_id in fenced:
+            admin.controller.fence(broker_id)
+        admin.catch_up()
+        admin.clock.advance(GRACE_PERIOD_S * 0.6)
+        assert [broker.node_id for broker in (await admin.call(metadata, named())).brokers] == listed
+
+
+async def test_one_topic_id_before_version_12_fails_all_topics(admin: Admin) -> None:
+    request = named("a", "b")
+    request.topics[1].topic_id = uuid(7)
+    response = await admin.call(metadata, request, 11)
+    assert {topic.name: topic.error_code for topic in response.topics} == dict.fromkeys("ab", ErrorCode.INVALID_REQUEST)
+
+
 async def test_new_broker_incarnation_is_omitted_until_unfenced(admin: Admin) -> None:
     admin.controller.fence(2)
     admin.catch_up()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -13,10 +14,14 @@ from blumfeld.broker.api.alter_configs import alter_configs
 from blumfeld.broker.api.create_acls import create_acls
 from blumfeld.broker.api.delete_acls import delete_acls
 from blumfeld.broker.api.incremental_alter_configs import incremental_alter_configs
+from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.dynamic_config import validation
 from blumfeld.broker.metadata.published_image import publish
 from blumfeld.cluster.controller.api import acls
+from blumfeld.cluster.metadata.delta import MetadataDelta
+from blumfeld.cluster.replica.purgatory import Purgatory
 from blumfeld.config.replication_targets import TARGET_MIN_ISR
+from blumfeld.protocol.keys import ApiKey, request_class
 from blumfeld.protocol.messages.alter_client_quotas import AlterClientQuotasRequest
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from blumfeld.protocol.messages.create_acls import CreateAclsRequest
@@ -24,6 +29,7 @@ from blumfeld.protocol.messages.delete_acls import DeleteAclsRequest
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from blumfeld.protocol.schema import Request
 from tests.broker.api.admin_harness import Admin
+from tests.helpers.simulated_broker import build_struct
 
 TOPIC, READ, ALLOW = 2, 3, 3
 ALICE = {"principal": "User:alice", "host": "*", "operation": READ, "permission_type": ALLOW}
@@ -163,3 +169,56 @@ async def test_alter_configs_does_not_wait_for_a_hidden_config_to_change(monkeyp
     monkeypatch.setattr(validation, "wait_for_changes", wait_for_changes)
     await admin.call(alter_configs, replaced("5"))
     assert awaited == ["5"]
+
+
+def resources(names: str, *keys: str) -> dict[str, Any]:
+    configs = [{"name": key, "value": "5"} for key in keys]
+    return {"resources": [{"resource_type": TOPIC, "resource_name": name, "configs": configs} for name in names]}
+
+
+SHOP = [{"entity_type": kind, "entity_name": "shop"} for kind in ("user", "client-id")]
+RATES = [{"key": key, "value": 1000.0} for key in ("producer_byte_rate", "consumer_byte_rate")]
+ALL_OF_ALICE = {
+    "resource_type_filter": TOPIC,
+    "resource_name_filter": None,
+    "principal_filter": "User:alice",
+    "host_filter": None,
+    "operation": READ,
+    "permission_type": ALLOW,
+}
+CREDENTIAL = {"mechanism": 1, "iterations": 4096, "salt": b"salt", "salted_password": b"password"}
+SEVERAL_CHANGES = [
+    (ApiKey.ALTER_CONFIGS, resources("ab", "retention.ms", "segment.ms")),
+    (ApiKey.INCREMENTAL_ALTER_CONFIGS, resources("ab", "retention.ms", "segment.ms")),
+    (ApiKey.ALTER_CLIENT_QUOTAS, {"entries": [{"entity": entity, "ops": RATES} for entity in (SHOP[:1], SHOP)]}),
+    (ApiKey.CREATE_ACLS, {"creations": [ALICE | {"resource_type": TOPIC, "resource_name": name} for name in "ab"]}),
+    (ApiKey.DELETE_ACLS, {"filters": [ALL_OF_ALICE | {"resource_name_filter": "missing"}, ALL_OF_ALICE]}),
+    (ApiKey.ALTER_USER_SCRAM_CREDENTIALS, {"upsertions": [CREDENTIAL | {"name": name} for name in "cd"]}),
+    (ApiKey.ALTER_USER_SCRAM_CREDENTIALS, {"deletions": [{"name": name, "mechanism": 1} for name in "ab"]}),
+    (ApiKey.CREATE_PARTITIONS, {"topics": [{"name": name, "count": 3, "assignments": None} for name in "ab"]}),
+    (ApiKey.DELETE_TOPICS, {"topics": [{"name": name} for name in "ab"]}),
+]
+
+
+def request_of(key: ApiKey, fields: dict[str, Any]) -> Request:
+    return build_struct(request_class(key), fields, request_class(key).VERSIONS.high)
+
+
+@pytest.mark.parametrize(("key", "fields"), SEVERAL_CHANGES, ids=[key.name for key, _ in SEVERAL_CHANGES])
+async def test_response_waits_for_the_last_of_its_metadata_records(key, fields) -> None:
+    admin = Admin(has_authorizer=True).with_brokers(1).with_topic("a", 1).with_topic("b", 1)
+    admin.broker.purgatory = Purgatory(admin.clock)
+    admin.controller.send(CreateAclsRequest(creations=[ACL, ANOTHER]))
+    users = [CREDENTIAL | {"name": name} for name in "ab"]
+    admin.controller.send(request_of(ApiKey.ALTER_USER_SCRAM_CREDENTIALS, {"upsertions": users}))
+    admin.catch_up()
+    admin.behind = True
+    with patch.object(admin.controller, "append", wraps=admin.controller.append) as append:
+        task = asyncio.create_task(admin.call(SERVED[key].load(), request_of(key, fields)))
+        assert not await is_done(task)
+    [records] = append.call_args.args
+    for record in records:
+        assert not await is_done(task)
+        image = admin.broker.image
+        publish(admin.broker, MetadataDelta(image).replay_all([record]).apply(image.offset + 1, image.epoch))
+    assert await is_done(task)

@@ -8,11 +8,14 @@ import pytest
 
 from blumfeld.coordinator.group.streams.statuses import StatusCode
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.streams_group_heartbeat import KeyValue, StreamsGroupHeartbeatRequest, TaskIds
 from tests.broker.api.streams_groups import JOINING, brokers_with_groups
+from tests.broker.middleware.authorization import state
 from tests.cluster.fake_cluster import TOPIC
 from tests.coordinator.brokers import Brokers
 from tests.coordinator.group.streams.members import subtopology, topology
+from tests.helpers.simulated_broker import ADMIN, simulated_broker
 
 TASKS = [TaskIds(subtopology_id="0", partitions=[0])]
 OFFSET = StreamsGroupHeartbeatRequest.TaskOffset(subtopology_id="0", partition=0, offset=7)
@@ -100,3 +103,21 @@ async def test_missing_client_tags_are_reported_from_version_1(version: int, sta
             assert [status.status_code for status in response.status] == statuses
         beat.client_tags = [KeyValue(key="zone", value="a")]
         assert brokers.start(1, beat, version).status == []
+
+
+def test_every_internal_topic_that_cannot_be_created_is_reported() -> None:
+    properties = {
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": f"User:{ADMIN};User:ANONYMOUS",
+        "group.streams.rack.aware.assignment.tags": "zone",
+    }
+    changelogs = [{"name": "a"}, {"name": "b", "replication_factor": 2}, {"name": "c", "replication_factor": 3}]
+    fields = state.STREAMS_JOIN | state.topology(source_topics=["t"], state_changelog_topics=changelogs)
+    acls = [state.acl("ann", "ALLOW", each) for each in ("READ group *", "DESCRIBE topic *", "CREATE topic a")]
+    with simulated_broker(properties) as broker:
+        broker.run(broker.create_topics("t"))
+        broker.run(broker.require(ApiKey.CREATE_ACLS, {"creations": acls}))
+        for user, reason in (("ann", "not authorized"), (ADMIN, "Unable to replicate")):
+            joining = broker.require(ApiKey.STREAMS_GROUP_HEARTBEAT, fields | {"group_id": user}, version=0, user=user)
+            [status] = broker.run(joining).status
+            assert [name for name in "abc" if f"{name}: {reason}" in status.status_detail] == ["b", "c"], status

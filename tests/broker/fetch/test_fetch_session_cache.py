@@ -297,3 +297,11 @@ def test_stale_broker_epoch_cannot_close_the_session_of_a_newer_one(world: FakeC
     former.id = former.epoch = 0
     former.fetch(0)
     assert successor.fetch().error is ErrorCode.NONE
+
+
+def test_all_partitions_are_read_again_after_a_response_that_was_not_sent(world: FakeCluster) -> None:
+    reader = Reader(world, FetchSessionCache())
+    session = reader.fetch(0, 2).session
+    session.ready.clear()
+    session.resend_all()
+    assert [entry.index for entry in reader.fetch().entries] == [0, 2]

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
@@ -17,15 +18,19 @@ from kafka import KafkaConsumer, KafkaProducer
 from kafka.admin import KafkaAdminClient
 from kafka.errors import KafkaError
 
+from blumfeld.broker.middleware.advertised_listener_check import REPEATED_REQUESTS, AdvertisedListenerCheck
+from blumfeld.broker.request_types import Context, Peer
 from blumfeld.env.environment import Env
 from blumfeld.node.ports import free_port
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
+from blumfeld.protocol.keys import ApiKey
+from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.protocol.schema import Request
 from blumfeld.rpc.node_client import NodeClient
+from tests.broker.api.admin_harness import Admin
 from tests.cli.shell import blumfeld
 from tests.helpers.raw import Raw
 from tests.helpers.waiting import until, wait_until
@@ -226,3 +231,35 @@ def send_and_disconnect(servers: str, client_id: str, request: Request | None = 
         link.close()
 
     asyncio.run(ask())
+
+
+def topics_request(*names: str) -> MetadataRequest:
+    return MetadataRequest(topics=[MetadataRequest.Topic(name=name) for name in names])
+
+
+@pytest.mark.parametrize(
+    ("request_", "addresses", "is_logged"),
+    [
+        (topics_request("missing", "local"), ["::1"], True),
+        (topics_request("missing", "local"), ["::1", HOST], False),  # The client already uses the advertised address.
+        (topics_request("local", "mixed"), ["::1"], False),
+        (FindCoordinatorRequest(coordinator_keys=["2", "1"]), ["::1"], True),
+        (FindCoordinatorRequest(coordinator_keys=["2"]), ["::1"], False),
+    ],
+)
+async def test_client_of_a_cluster_is_logged_only_if_it_needs_this_broker(caplog, request_, addresses, is_logged):
+    """Each coordinator key is the ID of its coordinator."""
+    admin = Admin(properties={"advertised.listeners": "PLAINTEXT://localhost:9001"}).with_brokers(1, 2)
+    admin.with_topic("local", assignments=[[1], [1]]).with_topic("mixed", assignments=[[1], [2]])
+    admin.broker.env = Mock(**{"network.names.addresses": AsyncMock(return_value=addresses)})
+    keys = getattr(request_, "coordinator_keys", ())
+    response = FindCoordinatorResponse(coordinators=[FindCoordinatorResponse.Coordinator(node_id=int(k)) for k in keys])
+    context = Context(admin.context(request_).header, Peer(1, "PLAINTEXT", HOST, HOST, 9001))
+
+    check = AdvertisedListenerCheck(admin.broker, Mock())
+    for _ in range(REPEATED_REQUESTS):
+        check.wrap_handler(ApiKey(request_.KEY), lambda *_: response)(admin.broker, context, request_)
+    check._on_timeout(b"test")
+    if check._warning_task is not None:
+        await check._warning_task
+    assert (LINE in caplog.text) == is_logged

@@ -26,7 +26,7 @@ from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
 from blumfeld.protocol.messages.metadata import MetadataResponse
-from blumfeld.protocol.messages.produce import ProduceRequest
+from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 from blumfeld.security.quotas.limits import Entity
 from tests.broker.listener_harness import ListenerHarness, configured, correlation_ids, is_closed, list_groups, produce
 from tests.cluster.fake_cluster import FakeCluster, context
@@ -75,6 +75,15 @@ async def test_muted_client_resumes_after_the_throttle_time(scene: ListenerHarne
     assert await correlation_ids(reader, 1) == [1]
     assert scene.started == [1]
     assert await correlation_ids(reader, 2) == [2, 3]
+
+
+async def test_produce_request_is_charged_even_if_its_first_partitions_have_no_records() -> None:
+    topic = ProduceRequest.Topic
+    empty, full = topic.Partition(index=0, records=None), topic.Partition(index=1, records=memoryview(bytes(2000)))
+    topics = [topic(name="a", partition_data=[empty]), topic(name="b", partition_data=[empty, full])]
+    handler = throttling(ManualClock(), {PRODUCED: 100.0}).wrap_handler(ApiKey.PRODUCE, lambda *_: ProduceResponse())
+    response = await handler(None, context(ApiKey.PRODUCE, 9), ProduceRequest(acks=1, topic_data=topics))
+    assert response.throttle_time_ms == 10_000  # The bytes of 20 seconds, in a window of 10.
 
 
 async def test_only_apis_with_a_quota_are_wrapped() -> None:
@@ -200,3 +209,11 @@ async def test_listener_delays_or_closes_connections_over_the_rate() -> None:
         assert await is_closed(reader)
     finally:
         await scene.close()
+
+
+def test_ip_quota_is_enforced_beside_the_quotas_of_users() -> None:
+    limits, quotas = ConnectionLimits(configured()), {TEST | {("user", "ann")}: {PRODUCED: 1.0}}
+    limits.update_quotas(quotas, configured())
+    assert not limits.has_ip_limits
+    limits.update_quotas(quotas | {frozenset({("ip", None)}): {"connection_creation_rate": 1.0}}, configured())
+    assert limits.has_ip_limits

@@ -11,6 +11,7 @@ import struct
 from collections.abc import AsyncIterator
 from functools import partial
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -27,6 +28,7 @@ from blumfeld.broker.request_types import Api
 from blumfeld.cluster.metadata.security import SecurityImage
 from blumfeld.config.kafka_config import load
 from blumfeld.config.listeners import Endpoint
+from blumfeld.env.clock import ManualClock
 from blumfeld.env.environment import Env
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
@@ -348,3 +350,33 @@ async def test_queued_request_runs_after_a_disconnect_only_in_a_valid_session(
         await until(lambda: not listener.connections)
     queued[0].take_turn()
     assert principals == expected
+
+
+def two_mechanisms(clock: ManualClock) -> SaslListener:
+    settings = [
+        *SETTINGS,
+        "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
+        "connections.max.reauth.ms=1000",
+        "listener.name.in.scram-sha-256.connections.max.reauth.ms=2000",
+    ]
+    endpoint, config = Endpoint("IN", "", 0, "SASL_PLAINTEXT"), load(profile="test", settings=settings)
+    return SaslListener(endpoint, config, Mock(clock=clock, entropy=Env.real().entropy), SecurityImage)
+
+
+@pytest.mark.parametrize(
+    ("mechanism", "expires_in_ms", "lifetime_ms"),
+    [("PLAIN", 1500, 1000), ("SCRAM-SHA-256", 1500, 1500), ("SCRAM-SHA-256", 3000, 2000), ("PLAIN", -1, 0)],
+)
+def test_session_ends_with_its_credential_or_at_the_limit_of_its_mechanism(mechanism, expires_in_ms, lifetime_ms):
+    clock = ManualClock()
+    assert two_mechanisms(clock).lifetime_ms(mechanism, clock.time_ms() + expires_in_ms) == lifetime_ms
+
+
+async def test_each_connection_has_its_own_time_to_authenticate() -> None:
+    clock = ManualClock()
+    listener, connections = two_mechanisms(clock), [Mock() for _ in range(3)]
+    for connection in connections:
+        listener.add_pending(connection)
+        clock.advance(shared.AUTHENTICATION_TIMEOUT_S * 0.6)
+    listener._expire()
+    assert [connection.abort.called for connection in connections] == [True, True, False]
