@@ -9,7 +9,13 @@ from tests.sim.progress.planted_bugs import PLANTS, is_detected
 from tests.sim.progress.table import OPERATIONS, run, select
 
 QUICK_FAULTS = ("follower_is_down", "writes_are_rejected")
-THOROUGH_FAULTS = ("follower_cannot_fetch", "leader_has_no_power", "quorum_has_no_majority", "writes_stay_uncommitted")
+THOROUGH_FAULTS = (
+    "follower_cannot_fetch",
+    "leader_has_no_power",
+    "quorum_has_no_majority",
+    "writes_stay_uncommitted",
+    "busy_leader_has_no_power",
+)
 """The faults that the system tier runs against all operations. The others get a share of them."""
 SAMPLED_FAULTS = [fault for fault in FAULTS if fault not in (*QUICK_FAULTS, *THOROUGH_FAULTS)]
 ALWAYS = (
@@ -21,11 +27,26 @@ ALWAYS = (
 )
 """The operations that are in every share, because their result depends most on the kind of fault."""
 ONE_IN = 6
+TIMED_OPERATIONS = (
+    "abort_abandoned_transactions",
+    "apply_retention",
+    "compact_",
+    "elect_preferred_leader.automatic",
+    "expire_",
+    "rebalance_without_a_pending_member",
+    "redeliver_records_of_stuck_member",
+    "remove_group_of_dead_member",
+)
+"""The prefixes of operations that only a timer or a periodic task completes."""
 
 
 @pytest.mark.parametrize("fault", [*QUICK_FAULTS, *(pytest.param(f, marks=pytest.mark.slow) for f in THOROUGH_FAULTS)])
 def test_every_operation_makes_progress(fault):
     run(fault)
+
+
+def test_busy_neighbours_postpone_no_timeout_expiry_retention_or_compaction():
+    run("neighbours_are_busy", only=TIMED_OPERATIONS)
 
 
 def test_follower_that_fetches_but_never_catches_up_delays_no_write_for_long():

@@ -14,6 +14,8 @@ from tests.sim.progress.world import DETECTION_S
 
 FIRST_RETRY_S, MAX_RETRY_S = 0.05, 1.0
 LINGER_S = 0.1
+BUSY_PAUSE_S = 0.6
+"""The pause of a busy neighbour. It is shorter than every check interval of the cluster."""
 TOPIC_RESOURCE, BROKER_RESOURCE, GROUP_RESOURCE = 2, 4, 32
 LATEST, EARLIEST = -1, -2
 
@@ -55,6 +57,22 @@ class Actor:
     def in_background(self, coroutine):
         self.tasks.append(asyncio.create_task(coroutine))
         return self.tasks[-1]
+
+    def keep_busy(self, work):
+        """Await `work()` again and again in the background, if the run has busy neighbours."""
+
+        async def repeat():
+            while True:
+                await work()
+                await asyncio.sleep(BUSY_PAUSE_S)
+
+        if self.world.fault.has_neighbours:
+            self.in_background(repeat())
+
+    def raise_background_errors(self):
+        for task in self.tasks:
+            if task.done() and not task.cancelled():
+                task.result()
 
     async def require(self, what, condition):
         """Call `condition`, which may be asynchronous, until it returns a true value. Return that value."""

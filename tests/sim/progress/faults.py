@@ -58,6 +58,8 @@ class Fault(NamedTuple):
     """The minimum duration of the block, in which every timer that an operation waits for must expire."""
     has_quorum: bool = False
     """Whether the cluster has several controllers, which makes a run much more expensive."""
+    has_neighbours: bool = False
+    """Whether other clients keep the operations' coordinators, logs and groups busy."""
 
 
 # Brokers
@@ -233,5 +235,7 @@ _ROWS = (
     _blocking("share_writes_are_rejected", reject_writes, blocks=Service.SHARES),
     _blocking("writes_are_rejected_repeatedly", reject_writes_repeatedly, blocks=COORDINATORS),
     _blocking("writes_stay_uncommitted", hold_writes, victim=Victim.LAGGING, blocks=COORDINATORS),
+    Fault("neighbours_are_busy", do_nothing, has_neighbours=True),
+    Fault("busy_leader_has_no_power", cut_power, Victim.FENCED, hits_leader=True, has_neighbours=True),
 )
 FAULTS = {fault.name: fault for fault in _ROWS}

@@ -21,7 +21,7 @@ async def _unused_topic(actor, **options):
     return await actor.create_topic([actor.world.first], **options)
 
 
-async def _commit(actor, group, topic, offset=1, max_version=LAST_VERSION_WITH_NAMES, **fields):
+async def commit(actor, group, topic, offset=1, max_version=LAST_VERSION_WITH_NAMES, **fields):
     wanted = {"name": topic, "partitions": [{"partition_index": 0, "committed_offset": offset}]}
     await actor.request(
         OFFSETS, ApiKey.OFFSET_COMMIT, group_id=group, topics=[wanted], max_version=max_version, **fields
@@ -53,7 +53,7 @@ async def commit_beside_an_open_transaction(actor):
     topic = await _unused_topic(actor)
     await Producer(actor).begin(topic, group=actor.name)
     await actor.fault()
-    await _commit(actor, actor.name, topic, 5)
+    await commit(actor, actor.name, topic, 5)
     await _require_offsets(actor, actor.name, {topic: 5})
 
 
@@ -138,11 +138,12 @@ async def expire_offsets_beside_an_open_transaction(actor):
     topic, other = await _unused_topic(actor), await _unused_topic(actor, suffix="-other")
     early, kept, late = (f"{actor.name}-{suffix}" for suffix in ("early", "kept", "late"))
     for group, retention_ms in ((early, 3_000), (kept, 3_000), (late, 5_000)):
-        await _commit(actor, group, topic, max_version=LAST_VERSION_WITH_RETENTION, retention_time_ms=retention_ms)
+        await commit(actor, group, topic, max_version=LAST_VERSION_WITH_RETENTION, retention_time_ms=retention_ms)
     await Producer(actor).begin(other, group=kept)
+    actor.keep_busy(lambda: commit(actor, kept, other))
     await actor.fault()
     await require_removal(actor, early, late)
-    await _require_offsets(actor, kept, {})
+    await _require_offsets(actor, kept, {other: 1} if actor.world.fault.has_neighbours else {})
 
 
 async def remove_offsets_of_deleted_topics(actor):
@@ -152,7 +153,7 @@ async def remove_offsets_of_deleted_topics(actor):
     """
     kept, *deleted = [await _unused_topic(actor, suffix=f"-{number}") for number in range(3)]
     for topic in (kept, *deleted):
-        await _commit(actor, actor.name, topic)
+        await commit(actor, actor.name, topic)
     await actor.detected_fault()
     await _require_offsets(actor, actor.name, dict.fromkeys((kept, *deleted), 1))
     for topic in deleted:
@@ -162,7 +163,7 @@ async def remove_offsets_of_deleted_topics(actor):
 
 
 async def delete_group(actor):
-    await _commit(actor, actor.name, await _unused_topic(actor))
+    await commit(actor, actor.name, await _unused_topic(actor))
     await actor.fault()
     await actor.request(OFFSETS, ApiKey.DELETE_GROUPS, groups_names=[actor.name], accept=[ErrorCode.GROUP_ID_NOT_FOUND])
     await require_removal(actor, actor.name)

@@ -5,6 +5,8 @@ The rules are those of Apache Kafka's `UnifiedLog`, `LogCleaner` and `Partition.
 
 from __future__ import annotations
 
+import itertools
+
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
@@ -15,9 +17,11 @@ from tests.sim.progress.world import DIRECTORIES
 
 BATCH_BYTES = 600
 SEGMENT_PER_BATCH = {"internal.segment.bytes": 1_000}
+COMPACTED = SEGMENT_PER_BATCH | {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0.01}
+IDLE_PRODUCER, BUSY_PRODUCER = 1_000_001, 1_000_002
 
 
-async def _write_segments(actor, topic, count):
+async def write_segments(actor, topic, count):
     """Write batches with one key, each to its own segment, and return their offsets."""
     return [await actor.produce(topic, actor.batch(size=BATCH_BYTES)) for _ in range(count)]
 
@@ -42,19 +46,20 @@ async def apply_retention(actor, configs):
     topic = await actor.create_topic(configs=SEGMENT_PER_BATCH | configs)
     await Producer(actor).begin(topic)
     await actor.fault()
-    offsets = await _write_segments(actor, topic, 3)
+    offsets = await write_segments(actor, topic, 3)
+    actor.keep_busy(lambda: actor.produce(topic, acks=1))
     await actor.require_offset("old segments are deleted", topic, offsets[1], EARLIEST)
 
 
 async def compact_up_to_an_open_transaction(actor):
-    configs = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0.01}
-    topic = await actor.create_topic(configs=SEGMENT_PER_BATCH | configs)
+    topic = await actor.create_topic(configs=COMPACTED)
     producer = Producer(actor)
     await producer.init()
     await actor.fault()
-    offsets = await _write_segments(actor, topic, 3)
+    offsets = await write_segments(actor, topic, 3)
     await producer.begin(topic)
-    await _write_segments(actor, topic, 1)
+    await write_segments(actor, topic, 1)
+    actor.keep_busy(lambda: actor.produce(topic, acks=1))
 
     async def is_compacted():
         wanted = {"topic_id": topic, "partitions": [{"partition": 0, "fetch_offset": 0, "partition_max_bytes": 1}]}
@@ -69,13 +74,20 @@ async def expire_producer_beside_an_open_transaction(actor):
     topic = await actor.create_topic()
     transactional = Producer(actor)
     await transactional.begin(topic)
-    await actor.produce(topic, actor.batch(producer_id=7, producer_epoch=0, base_sequence=0))
+
+    async def produce(producer_id, sequence):
+        await actor.produce(topic, actor.batch(producer_id=producer_id, producer_epoch=0, base_sequence=sequence))
+
+    sequences = itertools.count()
+    await produce(IDLE_PRODUCER, 0)
+    actor.keep_busy(lambda: produce(BUSY_PRODUCER, next(sequences)))
     await actor.fault()
 
     async def is_expired():
         wanted = {"name": topic, "partition_indexes": [0]}
         response = await actor.request(topic, ApiKey.DESCRIBE_PRODUCERS, topics=[wanted])
-        return [found.producer_id for found in response.topics[0].partitions[0].active_producers] == [transactional.id]
+        active = {found.producer_id for found in response.topics[0].partitions[0].active_producers}
+        return active - {BUSY_PRODUCER} == {transactional.id}
 
     await actor.require("only the idle producer has expired", is_expired)
 

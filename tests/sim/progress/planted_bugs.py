@@ -1,4 +1,4 @@
-"""Plants bugs that lose nothing, and that stop progress only while a fault lasts or when two faults overlap.
+"""Plants bugs that lose nothing, and that stop progress only while faults last or while a neighbour is busy.
 
 Each function patches one decision through pytest's monkeypatch, or any object with the same `setattr`.
 """
@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import pytest
 
+from blumfeld.broker.share.delivery_state import DeliveryState
 from blumfeld.cluster.controller import partition_change_builder
 from blumfeld.cluster.controller.heartbeat_manager import BrokerSessions
 from blumfeld.cluster.membership.broker_lifecycle import BrokerLifecycle
@@ -17,9 +18,14 @@ from blumfeld.cluster.raft.core import voter_changes
 from blumfeld.cluster.replica.alter_partition_manager import AlterPartitionQueue
 from blumfeld.cluster.replica.leader_state import LeaderState
 from blumfeld.coordinator.group.expiry import Expiry
+from blumfeld.coordinator.group.group_metadata_manager import GroupMachine
 from blumfeld.coordinator.group.rebalance import Rebalances
 from blumfeld.coordinator.txn.marker_sender import MarkerSender
+from blumfeld.coordinator.txn.transaction_state_manager import ABORT_KEY, EXPIRE_KEY, TransactionMachine
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.cleaner.log_cleaner import LogCleaner
+from blumfeld.storage.log import retention
+from blumfeld.storage.producer_state.state_manager import ProducerStates
 from tests.sim.progress.table import NoProgress, run
 from tests.sim.transactions.planted_bugs import Patcher
 
@@ -152,11 +158,94 @@ def extend_rebalance_with_each_heartbeat(patch: Patcher) -> None:
     patch.setattr(Rebalances, "renew_session", renew_session)
 
 
+# Bugs that need a busy neighbour
+
+
+def _precede(patch: Patcher, owner: type, name: str, action: Callable) -> None:
+    """Call `action` with the instance before each call of a method."""
+
+    def method(self, *arguments):
+        action(self)
+        return original(self, *arguments)
+
+    original = getattr(owner, name)
+    patch.setattr(owner, name, method)
+
+
+def postpone_aborts_with_each_transaction(patch: Patcher) -> None:
+    """Restart the check for transaction timeouts whenever a producer adds a partition."""
+
+    def restart_timer(self):
+        self._timers.schedule(ABORT_KEY, self._config.abort_interval_ms)
+
+    _precede(patch, TransactionMachine, "add_partitions", restart_timer)
+
+
+def postpone_id_expiry_with_each_producer(patch: Patcher) -> None:
+    """Restart the check for unused transactional IDs with each InitProducerId request."""
+
+    def restart_timer(self):
+        self._timers.schedule(EXPIRE_KEY, self._config.expiration_interval_ms)
+
+    _precede(patch, TransactionMachine, "initialize", restart_timer)
+
+
+def postpone_group_expiry_with_each_commit(patch: Patcher) -> None:
+    """Restart the check for expired offsets and groups whenever any group commits."""
+    _precede(patch, GroupMachine, "commit", lambda self: self._expiry.start())
+
+
+def renew_all_locks_with_each_acquisition(patch: Patcher) -> None:
+    """Give all acquired records of a share-partition the deadline of the latest lock."""
+
+    def lock(self, run, member, until_ms):
+        original(self, run, member, until_ms)
+        for other in self.runs:
+            if other.member:
+                other.locked_until_ms = until_ms
+
+    original = DeliveryState.lock
+    patch.setattr(DeliveryState, "lock", lock)
+
+
+def expire_producers_only_together(patch: Patcher) -> None:
+    """Measure the idle time of each producer from the partition's latest write."""
+
+    def expire(self, now_ms, after_ms):
+        is_idle = all(now_ms - producer.last_timestamp >= after_ms for producer in self.by_id.values())
+        return original(self, now_ms, after_ms) if is_idle else 0
+
+    original = ProducerStates.expire
+    patch.setattr(ProducerStates, "expire", expire)
+
+
+def expire_segments_only_together(patch: Patcher) -> None:
+    """Measure the age of each segment from the log's latest record."""
+
+    def start_offset_by_time(log, now_ms, defer):
+        start = original(log, now_ms, defer)
+        return start if start == log.log_end_offset else 0
+
+    original = retention._start_offset_by_time
+    patch.setattr(retention, "_start_offset_by_time", start_offset_by_time)
+
+
+def compact_only_the_first_dirty_log(patch: Patcher) -> None:
+    """End the cleaner's search at the first log that needs compaction, and back off after each round."""
+
+    def start_next(self, logs, now_ms, on_step):
+        any(self.start([log], now_ms, on_step) for log in logs)
+        return False
+
+    patch.setattr(LogCleaner, "_start_next", start_next)
+
+
 class Cell(NamedTuple):
     fault: str
     operation: str
 
 
+BUSY = "neighbours_are_busy"
 PLANTS: dict[Callable[[Patcher], None], Cell] = {
     count_any_fetch_as_caught_up: Cell("follower_is_slow", "shrink_isr_under_load"),
     keep_isr_at_its_minimum: Cell("follower_is_slow", "shrink_isr_under_load"),
@@ -170,6 +259,13 @@ PLANTS: dict[Callable[[Patcher], None], Cell] = {
     hold_markers_for_an_offline_partition: Cell("follower_is_down", "commit_beside_an_unavailable_partition.offline"),
     retry_only_the_last_failed_markers: Cell("follower_is_down", "commit_to_two_unavailable_partitions"),
     extend_rebalance_with_each_heartbeat: Cell("follower_is_down", "replace_stuck_member.classic"),
+    postpone_aborts_with_each_transaction: Cell(BUSY, "abort_abandoned_transactions"),
+    postpone_id_expiry_with_each_producer: Cell(BUSY, "expire_transactional_id_beside_an_open_transaction"),
+    postpone_group_expiry_with_each_commit: Cell(BUSY, "remove_group_of_dead_member.consumer"),
+    renew_all_locks_with_each_acquisition: Cell(BUSY, "redeliver_records_of_stuck_member"),
+    expire_producers_only_together: Cell(BUSY, "expire_producer_beside_an_open_transaction"),
+    expire_segments_only_together: Cell(BUSY, "apply_retention.time"),
+    compact_only_the_first_dirty_log: Cell(BUSY, "compact_up_to_an_open_transaction"),
 }
 """Each planted bug, and a fault and an operation that detect it."""
 

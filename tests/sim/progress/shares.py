@@ -50,6 +50,8 @@ async def _consume(actor, member, topic, first_record=ACCEPT):
     """Accept records until none is left. The record at 0 gets `first_record`, or no answer."""
 
     async def is_done():
+        if actor.world.fault.has_neighbours:  # Each fetch finds a new record, and takes a new lock.
+            await actor.produce(topic)
         types = {offset: ACCEPT if offset else first_record for offset in await _acquire(actor, member, topic)}
         batches = [
             {"first_offset": offset, "last_offset": offset, "acknowledge_types": [kind]}

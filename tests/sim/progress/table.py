@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection
 from functools import partial
 from typing import NamedTuple
 
-from tests.sim.progress import groups, logs, nodes, partitions, shares, transactions
+from tests.sim.progress import groups, logs, neighbours, nodes, partitions, shares, transactions
 from tests.sim.progress.actor import Actor
 from tests.sim.progress.faults import FAULTS, INTERNAL_TOPICS, Service, Victim
 from tests.sim.progress.members import ClassicMember, ConsumerMember, ShareMember, StreamsMember
@@ -69,7 +69,11 @@ TARGETS = {
     "add_replica": {"roles": ("first", "victim", "second", "spare")},
     "remove_victim": {"roles": ("first", "second")},
 }
-RETENTIONS = {"time": {"configs": {"retention.ms": 2_000}}, "size": {"configs": {"retention.bytes": 1}}}
+RETENTIONS = {
+    "time": {"configs": {"retention.ms": 2_000}},
+    "size": {"configs": {"retention.bytes": 1}},
+    "active_segment": {"configs": {"retention.ms": 2_000, "segment.ms": 2_000, "internal.segment.bytes": 1 << 20}},
+}
 POISONS = {"released": {"answer": shares.RELEASE}, "ignored": {"answer": None}}
 TRIGGERS = _either("is_automatic", "automatic", "requested")
 PROTOCOLS = _either("is_old", "v1", "v2")
@@ -178,7 +182,11 @@ class _Row:
     def __init__(self, world, operations):
         self._world = world
         self._operations = operations
-        self._actors = {name: Actor(world, name, may_be_delayed=not op.is_exclusive) for name, op in operations.items()}
+        is_busy = world.fault.has_neighbours  # A delay would let a timer fire before the operation's neighbour starts.
+        self._actors = {
+            name: Actor(world, name, may_be_delayed=not (op.is_exclusive or is_busy)) for name, op in operations.items()
+        }
+        self._neighbour = Actor(world, "neighbour")
         self._tasks = {}
 
     async def run(self):
@@ -192,6 +200,8 @@ class _Row:
         if fault.has_quorum:
             world.observer = world.standby_controllers()[-1]
             await nodes.remove_voter(operator, world.observer)
+        if fault.has_neighbours:
+            await neighbours.start(self._neighbour)
 
         self._tasks = {name: asyncio.create_task(self._perform(name)) for name in self._operations}
         preparing = {name: asyncio.create_task(actor.is_prepared.wait()) for name, actor in self._actors.items()}
@@ -226,9 +236,7 @@ class _Row:
         try:
             await self._operations[name].run(actor)
             self._world.universe.log(f"{name} has finished")
-            for task in actor.tasks:
-                if task.done() and not task.cancelled():
-                    task.result()
+            actor.raise_background_errors()
         finally:
             for task in actor.tasks:
                 task.cancel()
@@ -236,6 +244,7 @@ class _Row:
     async def _finish(self, tasks, when):
         if tasks:
             await asyncio.wait(tasks.values(), timeout=LIMIT_S)
+        self._neighbour.raise_background_errors()
         problems = []
         for name, actor in self._actors.items():
             if self._tasks[name].done() and (error := self._tasks[name].exception()):
