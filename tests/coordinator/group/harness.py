@@ -10,6 +10,7 @@ Example:
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from itertools import groupby
 from typing import Any
 
 from blumfeld.coordinator.group.classic import ClassicGroup
@@ -324,9 +325,10 @@ class GroupHarness:
                         OffsetCommitRequest.Topic.Partition(
                             partition_index=partition, committed_offset=offset, committed_metadata=metadata
                         )
+                        for (_, partition), offset in entries
                     ],
                 )
-                for (topic, partition), offset in offsets.items()
+                for topic, entries in groupby(offsets.items(), key=lambda entry: entry[0][0])
             ],
         )
         if producer_id == -1:

@@ -1,4 +1,4 @@
-"""A group's stored configs apply within the broker's current bounds."""
+"""The cluster as groups see it: their configs within the broker's current bounds, and the racks of replicas."""
 
 from types import SimpleNamespace
 
@@ -28,7 +28,7 @@ def test_config_is_capped_with_a_warning_and_stays_stored(name, bound, cap, capl
         assert image.configs.of(GROUP) == {name: str(stored)}
 
         caplog.clear()
-        metadata.warn_of_capped_configs([GROUP], image)
+        metadata.warn_of_capped_configs([ConfigResource(ConfigResourceType.TOPIC, "orders"), GROUP], image)
         assert (bound in caplog.text) == (expected != stored)
 
 
@@ -54,3 +54,11 @@ def test_heartbeat_interval_stays_below_a_capped_session_timeout(kind, stored, a
 
     metadata.warn_of_capped_configs([GROUP], image)
     assert (f"{heartbeat}={stored}, but gets {applied}" in caplog.text) == (applied != stored)
+
+
+def test_each_partition_has_the_racks_of_its_replicas():
+    brokers = {n: SimpleNamespace(id=n, rack=rack) for n, rack in enumerate([None, "north", "south"])}
+    topic = SimpleNamespace(partitions={0: SimpleNamespace(replicas=[0, 1]), 1: SimpleNamespace(replicas=[2, 1])})
+    image = SimpleNamespace(cluster=SimpleNamespace(brokers=brokers), topics=SimpleNamespace(get_by_id=lambda _: topic))
+    metadata = ImageMetadata(SimpleNamespace(image=image), Config([]))
+    assert list(metadata.racks(bytes(16))) == [["north"], ["south", "north"]]

@@ -10,7 +10,7 @@ from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group import expiry
 from blumfeld.coordinator.group.offset_records import CommittedOffset, offset_commit
 from blumfeld.protocol.errors import ErrorCode
-from tests.coordinator.group.harness import SESSION_MS, START_MS, GroupHarness
+from tests.coordinator.group.harness import SESSION_MS, START_MS, GroupHarness, subscription
 
 RETENTION = 100_000
 CHECK = 10_000
@@ -162,7 +162,7 @@ def test_offsets_of_a_deleted_topic_are_removed_immediately() -> None:
 @pytest.mark.parametrize("producer_id", [-1, 7], ids=["committed", "in an open transaction"])
 def test_a_deletion_removes_only_offsets_with_the_name_and_no_other_id(producer_id: int) -> None:
     world, deleted_id = world_with_retention(), b"o" * 16
-    for topic, (partition, topic_id) in product(("orders", "users"), enumerate((bytes(16), deleted_id, b"n" * 16))):
+    for topic, (partition, topic_id) in product(("orders", "users"), enumerate((bytes(16), deleted_id, b"n\0" * 8))):
         committed = CommittedOffset(5, -1, "", START_MS, topic_id=topic_id)
         world.write(offset_commit("g", topic, partition, committed), producer_id=producer_id)
     world.apply_decision(world.machine.on_topics_deleted([("orders", deleted_id)]))
@@ -196,3 +196,42 @@ def test_every_topic_deletion_is_written_whichever_writes_are_rejected(rejection
     world.append_error = ErrorCode.NONE
     world.advance(expiry.RETRY_MS)
     assert world.offsets() == world.restarted().offsets() == {("kept", 0): 3}
+
+
+def test_active_group_keeps_the_offsets_of_every_topic_of_every_member() -> None:
+    world = world_with_retention()
+    world.commit({(name, 0): 1 for name in ("a", "bb", "ccc", "d", "unread")})
+    members = [
+        world.consumer(name, protocols=(("range", subscription(*topics)),), session_timeout_ms=2 * RETENTION)
+        for name, topics in {"ada": ["a", "bb", "ccc"], "bob": ["d"]}.items()
+    ]
+    world.rebalance(*members)
+    world.advance(RETENTION)
+    assert [topic for topic, _ in world.offsets()] == ["a", "bb", "ccc", "d"]
+
+
+def test_each_step_checks_a_limited_number_of_groups_and_skips_deleted_ones(monkeypatch) -> None:
+    monkeypatch.setattr(budgets, "EXPIRY_CHECKS", 4)  # Two groups with one offset each.
+    world = world_with_retention()
+    for group_id in "abcde":
+        world.commit({T0: 1}, group_id=group_id)
+    world.advance(RETENTION - 1)
+    world.advance(world.timers.left("sweep"))
+    assert list(world.machine.groups) == ["a", "b", "c"]
+    world.delete("c")
+    world.advance(expiry.SLICE_INTERVAL_MS)
+    assert list(world.machine.groups) == []
+
+
+@pytest.mark.parametrize("deleted", ["topics", "group"])
+def test_deletion_removes_the_offsets_of_all_topics_and_transactions(deleted: str) -> None:
+    world = world_with_retention()
+    for partition, producer_id in enumerate((-1, -1, 7, 8)):
+        world.commit({("orders", partition): 1, ("users", partition): 2}, producer_id=producer_id)
+    if deleted == "group":
+        world.delete("g")
+    else:
+        world.apply_decision(world.machine.on_topics_deleted([("orders", b"o" * 16), ("users", b"u" * 16)]))
+    for producer_id in (7, 8):
+        world.machine.replay_end_transaction(producer_id, committed=True)
+    assert world.offsets() == {}

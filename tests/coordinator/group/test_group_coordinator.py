@@ -10,15 +10,18 @@ from typing import Any
 import pytest
 
 from blumfeld.coordinator.group.group_metadata_manager import CLASSIC_HEARTBEAT_MS, HEARTBEAT_SLACK_MS
+from blumfeld.coordinator.group.member import Client
 from blumfeld.coordinator.runtime.replica_log import ReplicaLog
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
+from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from blumfeld.protocol.messages.delete_groups import DeleteGroupsRequest
 from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
 from blumfeld.protocol.messages.join_group import JoinGroupRequest
 from blumfeld.protocol.messages.list_groups import ListGroupsRequest
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
+from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 from blumfeld.testing.simulation import Universe
 from tests.cluster.fake_cluster import TOPIC
 from tests.coordinator.brokers import Brokers
@@ -167,6 +170,49 @@ async def test_offsets_of_a_deleted_topic_are_removed(make_brokers: Make) -> Non
     assert {group_id: await offset_of(brokers, 1, group_id) for group_id in GROUPS} == dict.fromkeys(GROUPS, -1)
 
 
+def join(brokers: Brokers, kind: str, group_id: str, topic: str) -> Any:
+    """Join or rejoin a consumer or share group, and return the response."""
+    request_type = ShareGroupHeartbeatRequest if kind == "share" else ConsumerGroupHeartbeatRequest
+    request = request_type(group_id=group_id, member_id="ada", member_epoch=0, subscribed_topic_names=[topic])
+
+    def decide(machine, ticket, now_ms):
+        return machine.kind(kind).heartbeat(request, Client("client", "/127.0.0.1"), ticket, now_ms)
+
+    return brokers.groups[1].submit(group_id, decide, ErrorCode)
+
+
+async def test_all_groups_see_all_topics_of_one_metadata_change(make_brokers: Make) -> None:
+    brokers = make_brokers(group_consumer_assignment_interval_ms="0")
+    world, topics = brokers.world, ("left", "right")
+    subscriptions = dict(zip(GROUPS, topics * 3, strict=True))
+    world.metadata_blocked.add(1)
+
+    def assigned_topic_counts():
+        world.publish(1)
+        responses = [join(brokers, "consumer", group_id, topic) for group_id, topic in subscriptions.items()]
+        return {len(response.assignment.topic_partitions) for response in responses}
+
+    for _ in range(2):  # A new group reads the metadata on its second heartbeat even without a change.
+        assert assigned_topic_counts() == {0}
+    for topic in topics:
+        world.create_topic([1], name=topic)
+    assert assigned_topic_counts() == {1}
+
+    for topic in topics:
+        assert error_of(await brokers.call(1, commit("simple", 5, topic), 8)) is ErrorCode.NONE
+        world.delete_topic(topic)
+    assert assigned_topic_counts() == {0}
+    assert brokers.groups[1].committed("simple") == {}
+
+
+async def test_all_groups_are_found_with_their_types(make_brokers: Make) -> None:
+    brokers, kinds = make_brokers(), dict(zip(GROUPS, ["consumer", "share"] * 3, strict=True))
+    for group_id, kind in kinds.items():
+        join(brokers, kind, group_id, TOPIC)
+    assert {group.group_id: group.group_type for group in brokers.groups[1].list_groups((), ()).groups} == kinds
+    assert brokers.groups[1].share_groups_of(GROUPS) == ["b", "d", "f"]
+
+
 async def test_deleting_the_offsets_topic_removes_its_groups(make_brokers: Make) -> None:
     brokers = make_brokers()
     brokers.world.create_topic([1])
@@ -196,7 +242,7 @@ async def test_closed_connection_expires_its_members_in_all_groups(make_brokers:
     brokers = make_brokers()
     groups = brokers.groups[1]
 
-    def join(group_id, connection_id):
+    def join_classic(group_id, connection_id):
         protocols = [JoinGroupRequest.Protocol(name="range", metadata=b"")]
         request = JoinGroupRequest(
             group_id=group_id, session_timeout_ms=10_000, member_id="", protocol_type="consumer", protocols=protocols
@@ -205,7 +251,7 @@ async def test_closed_connection_expires_its_members_in_all_groups(make_brokers:
 
     kept = {}
     for group_id in GROUPS:
-        first, _ = await asyncio.gather(join(group_id, 1), join(group_id, 2))
+        first, _ = await asyncio.gather(join_classic(group_id, 1), join_classic(group_id, 2))
         kept[group_id] = [first.member_id]
     groups.connection_closed(2)
     brokers.world.clock.advance(ms=501)

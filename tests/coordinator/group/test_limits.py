@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.coordinator.group import join as join_module
+from blumfeld.coordinator.group.offsets import MIN_RECORD_BYTES
 from blumfeld.protocol.errors import ErrorCode
 from tests.coordinator.group.harness import SESSION_MS, GroupHarness
 from tests.helpers.call_counts import count_calls
@@ -110,3 +111,20 @@ def test_loaded_group_rebalances_only_if_it_exceeds_the_maximum_size(max_size: i
     world = GroupHarness()
     world.stable("g", "ada", "bob")
     assert world.restarted(max_size=max_size).state() == state
+
+
+def test_largest_subscriptions_of_all_members_must_fit_in_one_record() -> None:
+    world = GroupHarness()
+    world.max_record_bytes = 1_000
+    protocols = (("range", bytes(1)), ("sticky", bytes(400)))
+    for _ in range(2):
+        world.join(protocols=protocols, version=3).assert_pending()
+    world.join(protocols=protocols, version=3).assert_error(ErrorCode.GROUP_MAX_SIZE_REACHED)
+
+
+def test_offsets_of_all_topics_must_fit_in_one_batch() -> None:
+    world = GroupHarness()
+    world.max_record_bytes = 3 * MIN_RECORD_BYTES
+    offsets = {("orders", 0): 1, ("orders", 1): 1, ("users", 0): 1}
+    assert world.commit_error(offsets) is ErrorCode.NONE
+    assert world.commit_error({**offsets, ("users", 1): 1}) is ErrorCode.UNKNOWN_SERVER_ERROR

@@ -232,3 +232,24 @@ def test_newer_subscription_version_is_parsed_by_its_known_prefix() -> None:
     world = GroupHarness()
     world.stable("g", "ada", protocols=(("range", b"\0\x09" + RANGE[0][1][2:] + b"future"),))
     assert deleted(world, {"orders": [0], "users": [0]}) == [ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC, ErrorCode.NONE]
+
+
+@pytest.mark.parametrize(("generation", "error"), [(-1, ErrorCode.NONE), (3, ErrorCode.GROUP_ID_NOT_FOUND)])
+def test_every_partition_of_a_commit_and_a_fetch_has_a_result(generation: int, error: ErrorCode) -> None:
+    world, offsets = GroupHarness(), {("orders", 0): 1, ("orders", 1): 2, ("users", 0): 3}
+    committed = world.commit(offsets, generation=generation).response.topics
+    errors = {(t.name, p.partition_index): p.error_code for t in committed for p in t.partitions}
+    assert errors == dict.fromkeys(offsets, error)
+    fetched = world.fetch({"orders": [0, 1], "users": [0]}).topics
+    found = {(t.name, p.partition_index): p.committed_offset for t in fetched for p in t.partitions}
+    assert found == (dict.fromkeys(offsets, -1) if error else offsets)
+
+
+def test_subscriptions_still_count_while_an_earlier_member_changes_its_protocol() -> None:
+    world = GroupHarness()
+    ada = world.consumer("ada", protocols=(("range", subscription("orders")), ("sticky", subscription("orders"))))
+    bob = world.consumer("bob", protocols=(("range", subscription("users")), ("sticky", subscription("users"))))
+    world.rebalance(ada, bob)
+    world.join(member_id=ada.member_id, protocols=(("sticky", subscription("orders")),)).assert_pending()
+    [topic] = world.delete_offsets({"users": [0]}).ok().topics
+    assert topic.partitions[0].error_code == ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC

@@ -264,3 +264,12 @@ def test_delayed_join_response_for_an_old_generation_is_rebalance_in_progress() 
     world.apply_decision(decision)
     ada.joining.assert_error(ErrorCode.REBALANCE_IN_PROGRESS)
     bob.joining.assert_error(ErrorCode.REBALANCE_IN_PROGRESS)
+
+
+def test_rebalance_timeout_removes_every_member_that_has_not_rejoined() -> None:
+    world = GroupHarness()
+    ada, _, eve, _ = world.stable("g", "ada", "bob", "eve", "tom", rebalance_timeout_ms=1_000)
+    ada.join()
+    eve.join()
+    world.advance(1_000)
+    assert [member.client_id for member in world.machine.describe("g", 5).members] == ["ada", "eve"]

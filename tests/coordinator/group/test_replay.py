@@ -11,6 +11,7 @@ from random import Random
 import pytest
 
 from blumfeld.coordinator.group.classic import ClassicGroup
+from blumfeld.coordinator.group.records import group_tombstone, new_group
 from blumfeld.coordinator.group.state import GroupState
 from blumfeld.protocol.errors import ErrorCode
 from tests.coordinator.group.harness import START_MS, CapturedResponse, Consumer, GroupHarness, subscription
@@ -236,3 +237,11 @@ def test_legacy_offset_records_are_read() -> None:
     value = LegacyOffsetCommitValue(offset=5, metadata="old", commit_timestamp=START_MS)
     world = GroupHarness([LogRecord(key, value, encode_key(key), encode_value(value, 0))])
     assert world.offsets() == {("orders", 0): 5}
+
+
+@pytest.mark.parametrize("record", [new_group("g", 0), group_tombstone("g")], ids=["empty group", "tombstone"])
+def test_record_that_removes_members_cancels_all_of_their_sessions(record) -> None:
+    world = GroupHarness()
+    members = world.stable("g", "ada", "bob")
+    world.write(record)
+    assert [world.timers.left("session", "g", member.member_id) for member in members] == [None, None]

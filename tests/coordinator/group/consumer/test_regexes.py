@@ -4,6 +4,8 @@ import pytest
 
 from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group.config import SETTINGS
+from blumfeld.coordinator.group.consumer.member import ConsumerMember
+from blumfeld.coordinator.group.consumer.records import member as member_record
 from blumfeld.protocol.messages.offsets_log import ConsumerGroupRegularExpressionKey
 from tests.coordinator.group.consumer.members import Member, settle
 from tests.coordinator.group.harness import FakeTopics, GroupHarness
@@ -80,3 +82,10 @@ def test_new_match_starts_a_rebalance_although_the_group_has_the_topic_already(w
     world.settle()
     settle(ada, bob, eve)
     assert (ada.assignment, bob.assignment) == ({"users": [0]}, {"users": [1]})
+
+
+def test_stored_expression_that_cannot_be_compiled_does_not_affect_the_others(world):
+    world.write(member_record("g", ConsumerMember("ada", subscribed_regex="(")))
+    Member(world, "bob", regex="u.*").join().ok()
+    world.settle()
+    assert stored_patterns(world) == {"(": [], "u.*": ["users"]}

@@ -31,6 +31,27 @@ def whole(topics):
     return {name: [0, 1] for name in topics}
 
 
+def classic_group(world, *assignments, is_static=False):
+    """Create a stable classic group with one member for each assignment, and return the members."""
+    members = [world.consumer(str(n), instance_id=str(n) if is_static else None) for n in range(len(assignments))]
+    for member in members:
+        member.join()
+    world.settle()
+    encoded = {}
+    for member, assignment in zip(members, assignments, strict=True):
+        target = {world.topics.topic(name).id: partitions for name, partitions in assignment.items()}
+        encoded[member.apply_join_response().member_id] = protocol.assignment(world.topics, target, subscription())
+    members[0].sync(encoded).ok()
+    return members
+
+
+def join_cooperatively(world, topics, owned):
+    parts = [ConsumerProtocolSubscription.TopicPartition(topic=name, partitions=[0, 1]) for name in owned]
+    metadata = encode_versioned(ConsumerProtocolSubscription(topics=list(topics), owned_partitions=parts), 1)
+    world.advance(ASSIGNMENT_INTERVAL_MS)
+    return world.join(member_id="old", protocols=(("cooperative-sticky", metadata),)).ok()
+
+
 def test_unsubscribed_topics_are_revoked_before_the_next_assignment(world):
     ada = Member(world, "ada", *"abcd")
     ada.join()
@@ -85,7 +106,7 @@ def test_group_uses_the_assignor_that_most_members_prefer(world):
     assert [member.assignment for member in members] == [{"a": [0], "b": [0]}, {"a": [1], "b": [1]}, {}]
 
 
-def test_upgrade_keeps_the_topics_and_the_session_of_each_classic_member(world):
+def test_upgrade_keeps_the_topics_of_each_classic_member(world):
     classic = [ClassicConsumer(world, "ada", *TOPICS[:6]), ClassicConsumer(world, "bob", *TOPICS[6:])]
     for _ in range(6):
         for consumer in classic:
@@ -101,15 +122,78 @@ def test_upgrade_keeps_the_topics_and_the_session_of_each_classic_member(world):
         synced = world.sync(consumer.member_id, consumer.generation).ok()
         assert protocol.assigned_topics(synced.assignment) == set(consumer.topics)
 
+
+def test_sessions_of_all_classic_members_continue_after_an_upgrade(world):
+    classic_group(world, {"a": [0]}, {"a": [1]})
+    Member(world, "eve").join().ok()
     world.advance(SESSION_MS)
     assert list(described(world)) == ["eve"]
 
 
-def join_cooperatively(world, topics, owned):
-    parts = [ConsumerProtocolSubscription.TopicPartition(topic=name, partitions=[0, 1]) for name in owned]
-    metadata = encode_versioned(ConsumerProtocolSubscription(topics=list(topics), owned_partitions=parts), 1)
+def test_sessions_of_all_classic_members_continue_after_a_downgrade(world):
+    first, *_ = classic_group(world, {"a": [0]}, {"a": [1]}, {})
+    Member(world, "eve").join().ok()
+    world.remove("eve", first.member_id).ok()
+    assert world.state() == "PreparingRebalance"
+    world.advance(SESSION_MS)
+    assert world.state() == "Empty"
+
+
+def test_upgrade_gives_a_partition_of_several_members_to_the_first(world):
+    classic_group(world, whole("ab"), whole("c"), whole("abcd"))
+    Member(world, "eve").join().ok()
+    assert [by_name(m.assignment) for m in described(world).values()] == [whole("ab"), whole("c"), whole("d"), {}]
+
+
+def test_static_member_that_upgrades_the_group_leaves_the_others_in_it(world):
+    _, other = classic_group(world, whole("a"), whole("b"), is_static=True)
+    Member(world, "eve", "a", instance_id="0").join().ok()
+    assert described(world).keys() == {other.member_id, "eve"}
+
+
+@pytest.mark.parametrize(("has_all_partitions", "state"), [(True, "Stable"), (False, "PreparingRebalance")])
+def test_static_member_downgrades_without_a_rebalance_only_if_it_has_its_whole_target(world, has_all_partitions, state):
+    ada = Member(world, "ada", "a", "b", instance_id="ada")
+    ada.join()
+    join_cooperatively(world, "c", owned="")
+    if not has_all_partitions:
+        world.topics.put("b", 3)
+        join_cooperatively(world, "c", owned="c")
+    world.join(instance_id="ada", protocols=(("cooperative-sticky", subscription("a", "b")),)).ok()
+    assert world.state() == state
+
+
+def test_classic_member_rejoins_once_the_last_of_its_partitions_is_released(world):
+    ada, bob = (Member(world, name, "b", assignor="range") for name in ("ada", "bob"))
+    bob.join()
+    ada.join()
     world.advance(ASSIGNMENT_INTERVAL_MS)
-    return world.join(member_id="old", protocols=(("cooperative-sticky", metadata),)).ok()
+    settle(ada, bob)
+    ada.leave()
+    bob.heartbeat(subscribed_topic_names=["c"])
+    generation = join_cooperatively(world, "ab", owned="").generation_id
+    world.heartbeat("old", generation).ok()
+    bob.heartbeat()  # This acknowledges the revocation of partition 1.
+    world.heartbeat("old", generation).assert_error(ErrorCode.REBALANCE_IN_PROGRESS)
+
+
+def test_members_that_leave_together_take_their_topics_with_them(world):
+    *_, eve = members = [Member(world, name, name[0]) for name in ("ada", "bob", "eve")]
+    for member in members:
+        member.join()
+    world.remove("ada", "bob").ok()
+    assert list(described(world)) == ["eve"]
+    assert "member bob was removed" in world.config.causes.of("g")[-1].why
+    eve.world = world.restarted()
+    eve.heartbeat().ok()
+    assert eve.world.machine.modern["g"].epoch == world.machine.modern["g"].epoch, "the metadata hash was current"
+
+
+def test_topics_are_assigned_in_the_order_of_their_names(world):
+    """The order of a set would differ from one coordinator to the next."""
+    ada = Member(world, "ada", *TOPICS)
+    ada.join()
+    assert list(ada.assignment) == sorted(TOPICS)
 
 
 def test_cooperative_classic_member_holds_a_topic_until_it_rejoins_without_it(world):

@@ -10,12 +10,18 @@ from random import Random
 import pytest
 
 from blumfeld.coordinator.group.modern.assignors.range import assign_ranges
-from blumfeld.coordinator.group.modern.assignors.spec import GroupSpec, MemberSpec, run_to_completion
+from blumfeld.coordinator.group.modern.assignors.spec import (
+    STEPS_BETWEEN_YIELDS,
+    GroupSpec,
+    MemberSpec,
+    run_to_completion,
+)
 from blumfeld.coordinator.group.modern.assignors.uniform import assign_uniformly
 from blumfeld.coordinator.group.modern.group import Assignment
 from tests.interop.java import java_command, require_java
 
 PROGRAM = Path(__file__).parent / "java" / "Assignors.java"
+A, B, C = (number.to_bytes(16) for number in (1, 2, 3))
 ASSIGNORS = {"range": assign_ranges, "uniform": assign_uniformly}
 Targets = dict[str, Assignment]
 
@@ -92,6 +98,15 @@ def _format_assignment(own: Assignment) -> str:
     return ",".join(f"{int.from_bytes(t, 'big')}:{'.'.join(map(str, p))}" for t, p in sorted(own.items()))
 
 
+def assert_balanced(spec: GroupSpec, targets: Targets) -> None:
+    """Assert that no partition could move to a subscriber that has at least two partitions fewer than its owner."""
+    loads = {member_id: sum(map(len, own.values())) for member_id, own in targets.items()}
+    for topic_id in spec.partition_counts:
+        owners = [loads[member_id] for member_id, own in targets.items() if topic_id in own]
+        subscribers = [loads[member_id] for member_id, member in spec.members.items() if topic_id in member.topic_ids]
+        assert max(owners) - min(subscribers) <= 1
+
+
 @pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("name", ASSIGNORS)
 @pytest.mark.parametrize("seed", range(60))
@@ -103,9 +118,10 @@ def test_every_partition_has_one_owner_and_the_load_is_balanced(name: str, seed:
         owned = Counter((t, p) for own in life.targets.values() for t, partitions in own.items() for p in partitions)
         assert owned == Counter({(t, p): 1 for t, count in spec.partition_counts.items() for p in range(count)})
         assert all(t in spec.members[m].topic_ids for m, own in life.targets.items() for t in own)
-        if name == "uniform" and life.are_alike:
-            loads = [sum(map(len, own.values())) for own in life.targets.values()]
-            assert max(loads) - min(loads) <= 1
+        assert all(list(part) == sorted(part) for own in life.targets.values() for part in own.values())
+        if name == "uniform":
+            assert_balanced(spec, life.targets)
+        assert run_to_completion(ASSIGNORS[name](spec)) == life.targets, "nothing moves without a change"
         life.change()
 
 
@@ -169,3 +185,40 @@ def test_number_of_pauses_does_not_grow_with_the_members_of_a_small_group() -> N
         return len(list(assign_uniformly(GroupSpec(group, {topic(2): 12}, is_homogeneous=True))))
 
     assert pauses(12) == pauses(2)
+
+
+def test_ranges_follow_the_instance_ids_and_then_the_member_ids() -> None:
+    instances = {"bob": None, "ada": None, "eve": "second", "tom": "first"}
+    members = {name: MemberSpec([A], {}, instance_id) for name, instance_id in instances.items()}
+    assigned = run_to_completion(assign_ranges(GroupSpec(members, {A: 4}, is_homogeneous=True)))
+    assert assigned == {"tom": {A: (0,)}, "eve": {A: (1,)}, "ada": {A: (2,)}, "bob": {A: (3,)}}
+
+
+@pytest.mark.parametrize(
+    ("previous", "expected"),
+    [
+        ({B: (1,), A: (0,)}, {B: (0, 1)}),
+        ({A: (0,), C: (0, 1)}, {C: (0, 1)}),
+        ({C: (0, 1), B: (0, 1)}, {B: (0, 1)}),
+    ],
+)
+def test_member_keeps_subscribed_topics_in_the_order_of_their_ids_up_to_its_quota(previous, expected) -> None:
+    members = {"ada": MemberSpec([B, C], previous), "bob": MemberSpec([B, C], {})}
+    assert run_to_completion(assign_uniformly(GroupSpec(members, {B: 2, C: 2}, is_homogeneous=True)))["ada"] == expected
+
+
+def test_topic_with_the_most_partitions_per_subscriber_is_assigned_first() -> None:
+    members = {"ada": MemberSpec([A, B], {}), "bob": MemberSpec([A], {})}
+    assigned = run_to_completion(assign_uniformly(GroupSpec(members, {A: 3, B: 2}, is_homogeneous=False)))
+    assert assigned == {"ada": {B: (0, 1)}, "bob": {A: (0, 1, 2)}}
+
+
+@pytest.mark.parametrize(
+    ("name", "is_homogeneous", "owners", "passes"),
+    [("range", True, 0, 1), ("uniform", True, 100, 2), ("uniform", False, 1, 1)],
+)
+def test_assignor_pauses_in_each_pass_over_many_partitions(name, is_homogeneous, owners, passes) -> None:
+    count = 10 * STEPS_BETWEEN_YIELDS
+    previous = {n: {A: tuple(range(n, count, owners))} for n in range(owners)}
+    members = {str(n): MemberSpec([A], previous.get(n, {})) for n in range(100)}
+    assert len(list(ASSIGNORS[name](GroupSpec(members, {A: count}, is_homogeneous)))) >= 10 * passes

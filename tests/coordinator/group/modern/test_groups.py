@@ -5,7 +5,11 @@ from itertools import product
 import pytest
 
 from blumfeld.coordinator.group.config import SETTINGS
+from blumfeld.coordinator.group.consumer import records as consumer_records
+from blumfeld.coordinator.group.consumer.member import ConsumerMember
 from blumfeld.coordinator.group.records import tombstone
+from blumfeld.coordinator.group.share import records as share_records
+from blumfeld.coordinator.group.share.group import ShareMember
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 from tests.coordinator.group.consumer import members as consumer
@@ -49,6 +53,9 @@ def test_all_sessions_expire_after_a_failover(world, members):
     world.stable("classic-2", *NAMES)
     loaded = world.restarted()
     assert loaded.machine.durable_state() == world.machine.durable_state()
+    classic, _, modern = loaded.machine.durable_state()
+    assert [len(stored_members) for *_, stored_members in classic.values()] == [2, 2]
+    assert len(modern) == 6
     loaded.advance(SESSION_MS)
     assert [group.group_state for group in loaded.machine.list((), ())] == ["Empty"] * 8
 
@@ -115,3 +122,26 @@ def test_order_of_the_subscribed_topics_does_not_matter(world, kind):
     described = world.machine.kind(kind).describe("g")
     assert described.group_epoch == epoch
     assert described.members[0].subscribed_topic_names == sorted(names)
+
+
+def test_one_check_expires_all_empty_groups(world):
+    for kind in ("consumer", "streams"):
+        join(world, kind, "ada", group_id=kind).leave()
+    world.advance(world.config.retention_check_interval_ms)
+    assert list(world.machine.modern) == []
+
+
+def test_replayed_partitions_are_sorted(world):
+    """Apache Kafka writes them in the order of a hash set."""
+    world.write(share_records.target("g", "ada", {bytes(16): (16, 1)}))
+    world.write(share_records.current("g", ShareMember("ada", assigned={bytes(16): (16, 1)})))
+    group = world.machine.modern["g"]
+    assert group.targets["ada"] == group.members["ada"].assigned == {bytes(16): (1, 16)}
+
+
+@pytest.mark.parametrize(("member_epoch", "assignment_epoch"), [(5, 5), (-2, 0)])
+def test_record_without_assignment_epochs_uses_the_member_epoch(world, member_epoch, assignment_epoch):
+    record = consumer_records.current("g", ConsumerMember("ada", member_epoch, owned={bytes(16): {0: 1, 1: 2}}))
+    record.value.assigned_partitions[0].assignment_epochs = None
+    world.machine.replay(record, 0)
+    assert world.machine.modern["g"].members["ada"].owned == {bytes(16): dict.fromkeys((0, 1), assignment_epoch)}

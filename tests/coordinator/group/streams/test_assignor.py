@@ -11,7 +11,7 @@ from random import Random
 import pytest
 
 from blumfeld.coordinator.group.modern.assignors.spec import run_to_completion
-from blumfeld.coordinator.group.streams.assignor import StreamsMemberSpec, TaskSpec, assign
+from blumfeld.coordinator.group.streams.assignor import STEPS_BETWEEN_YIELDS, StreamsMemberSpec, TaskSpec, assign
 from blumfeld.coordinator.group.streams.tasks import NOTHING, Target
 from tests.interop.java import java_command, require_java
 
@@ -116,6 +116,33 @@ def test_leaving_process_moves_only_its_own_tasks() -> None:
     heirs = [thread for thread, target in after.items() for task in lost if task in tasks(target, "active")]
     with_copy = [t for t in heirs if tasks(before[t], "standby") & set(lost)]
     assert len(with_copy) >= len(heirs) / 2, "most tasks must move to a thread with their standby"
+
+
+def reassigned(previous: dict[str, Target], counts: dict[str, int], standbys: int = 0) -> dict[str, Target]:
+    """Return the next assignment of stateful tasks to processes with one thread each."""
+    members = {name: StreamsMemberSpec(name, target) for name, target in previous.items()}
+    return run_to_completion(assign(TaskSpec(counts, frozenset(counts), standbys), members))
+
+
+def test_balanced_members_keep_all_of_their_standbys() -> None:
+    standbys = [(2, 3), (0, 3), (0, 1), (1, 2)]
+    previous = {str(n): Target({"0": (n,), "1": (n,)}, {"0": own, "1": own}) for n, own in enumerate(standbys)}
+    assert reassigned(previous, {"0": 4, "1": 4}, standbys=2) == previous
+
+
+def test_task_without_an_owner_goes_to_its_least_loaded_standby() -> None:
+    previous = {"ada": Target({"0": (0,)}, {"0": (3,)}), "bob": NOTHING, "eve": Target({}, {"0": (3,)})}
+    assert reassigned(previous, {"0": 4})["eve"].active == {"0": (3,)}
+
+
+@pytest.mark.parametrize("previous", [NOTHING, Target({"0": (0,), "1": (0,)})], ids=["new", "kept"])
+def test_tasks_are_assigned_in_the_order_of_their_subtopology_ids(previous: Target) -> None:
+    assert reassigned({"ada": previous, "bob": NOTHING}, {"1": 1, "0": 1})["ada"].active == {"0": (0,)}
+
+
+def test_assignor_pauses_while_it_assigns_many_tasks() -> None:
+    work = TaskSpec({"0": 4 * STEPS_BETWEEN_YIELDS}, frozenset(), 0)
+    assert len(list(assign(work, {"ada": StreamsMemberSpec("ada", NOTHING)}))) >= 4
 
 
 def format_values(tasks: Mapping[str, tuple[int, ...]]) -> str:

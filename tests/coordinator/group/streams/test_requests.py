@@ -39,10 +39,11 @@ def test_valid_request_is_accepted():
     ("heartbeat", "problem"),
     [
         (join(subtopology("1", "Users", "__consumer_offsets")), "internal topic __consumer_offsets"),
-        (join(subtopology("1", sinks=("a", *(f"{letter}?" for letter in "zyxwvutsrqponm")))), "topic name 'm"),
+        (join(subtopology("1", sinks=("a", "m?"))), "topic name 'm"),
         (join(subtopology("1", repartition=("a", "r?"))), "topic name 'r"),
         (join(subtopology("1", changelogs=("a", "c?"))), "topic name 'c"),
         (join(subtopology("1", changelogs=("a", "b"), counts={"b": 3})), "changelog topic b"),
+        (join(subtopology("1", *(f"{n}?" for n in range(50)))), "topic name '0"),
         (join(with_pattern()), "regular expressions"),
         (join(task_offsets=OFFSETS, task_end_offsets=OFFSETS * 2), "at most once"),
         (join(rack_id=" "), "RackId"),

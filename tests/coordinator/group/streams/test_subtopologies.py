@@ -2,8 +2,10 @@
 
 import pytest
 
+from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group.config import SETTINGS
 from blumfeld.coordinator.group.streams.statuses import StatusCode
+from blumfeld.coordinator.group.streams.target_assignment import TASK_COST
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.streams_group_heartbeat import KeyValue, StreamsGroupHeartbeatRequest
 from tests.coordinator.group.harness import FakeTopics, GroupHarness
@@ -148,3 +150,12 @@ def test_one_wrong_task_in_a_report_rejects_the_heartbeat(members, role, epochs_
     ada.heartbeat(member_epoch=epoch).ok()
     ada.tasks[role] = {**ada.tasks[role], "1": partitions}
     ada.heartbeat(member_epoch=epoch).assert_error(error)
+
+
+def test_tasks_of_all_subtopologies_count_toward_a_background_assignment(world, monkeypatch):
+    active_and_standby_tasks = 16
+    monkeypatch.setattr(budgets, "INLINE_ASSIGNMENT_PARTITIONS", active_and_standby_tasks * TASK_COST - 1)
+    world.topics.group_configs["g"] = {"streams.rack.aware.assignment.tags": "zone"}
+    ada = Member(world, "ada", application())
+    ada.join()
+    assert ada.statuses == [StatusCode.ASSIGNMENT_DELAYED, StatusCode.MISSING_CLIENT_TAGS]

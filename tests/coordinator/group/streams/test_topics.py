@@ -103,6 +103,12 @@ def test_repartition_topic_follows_its_own_count_then_its_join_then_its_writer(j
     assert found.task_counts == {"0": 2, "1": 4, "2": max(expected)}
 
 
+def test_wrongly_partitioned_topics_are_reported_in_order() -> None:
+    sizes = {name: size for size, name in enumerate("abcdef", 1)}
+    problem = configured(topology(subtopology("0", *sizes, joined=(tuple(sizes),))), **sizes).problem
+    assert problem.detail.endswith("a 1, b 2, c 3, d 4, e 5, f 6.")
+
+
 def test_joined_repartition_topics_need_equal_fixed_counts() -> None:
     reader = subtopology("2", repartition=REPARTITIONED, joined=(("b", "d"),), counts={"b": 5, "d": 6})
     problem = configured(topology(*WRITERS, reader), users=2, orders=4).problem
@@ -121,6 +127,16 @@ def test_partition_counts_pass_through_all_readers_of_a_repartition_topic() -> N
     assert list(missing(found).items()) == [("a", 2), ("c", 4), ("d", 4), ("e", 4), ("f", 4), ("g", 2)]
 
 
+def test_cycle_is_found_beside_topics_with_known_partition_counts() -> None:
+    with pytest.raises(RequestRejected, match="cycle"):
+        configured(topology(*WRITERS, subtopology("2", repartition=("e",), sinks=("a", "e"))), users=2, orders=4)
+
+
+def test_repartition_topic_needs_a_writer_even_if_it_exists() -> None:
+    with pytest.raises(RequestRejected, match="no subtopology writes"):
+        configured(topology(*WRITERS, subtopology("2", repartition=("a", "e"))), users=2, orders=4, e=2)
+
+
 def test_one_fixed_partition_count_resolves_a_cycle() -> None:
     cycle = subtopology("1", repartition=("a", "b"), sinks=("a", "b"), counts={"b": 3})
     assert missing(configured(topology(subtopology("0", "orders"), cycle), orders=4)) == {"a": 3, "b": 3}
@@ -131,6 +147,14 @@ def test_first_writer_in_the_order_of_a_java_hash_map_sets_the_partition_count()
     writers = subtopology("10", "orders", sinks=("a",)), subtopology("11", "users", sinks=("a",))
     found = configured(topology(*writers, subtopology("2", repartition=("a",))), orders=4, users=2)
     assert list(found.task_counts.items()) == [("10", 4), ("11", 2), ("2", 2)]
+
+
+@pytest.mark.parametrize(("count", "first"), [(12, "P"), (13, "a"), (24, "a"), (25, "P")])
+def test_hash_map_order_changes_when_the_table_doubles(count: int, first: str) -> None:
+    """The hash of an ID with one character is its code: 80 for P, and 97 for a."""
+    names = ["a", "P", *map(str, range(count - 2))]
+    ordered = Topology.from_request(topology(*map(subtopology, names))).in_kafkas_order()
+    assert next(part.subtopology_id for part in ordered if part.subtopology_id.isalpha()) == first
 
 
 def test_missing_source_topics_of_all_subtopologies_are_reported_in_order() -> None:
