@@ -228,3 +228,9 @@ def test_members_are_encoded_for_the_log_before_the_leader_syncs() -> None:
     world.settle()
     assert world.state() == "CompletingRebalance"
     assert [member.stored.protocol for member in world.group().members.values()] == ["range"]
+
+
+def test_empty_group_rejects_a_member_without_protocols() -> None:
+    world = GroupHarness()
+    world.commit({("orders", 0): 1})
+    world.join(protocols=()).assert_error(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
