@@ -40,6 +40,8 @@ class UpOptions(NamedTuple):
     inspection_port: bool
     stop_with_stdin: bool
     own_foreground: bool
+    is_clone: bool = False
+    """Whether `blumfeld clone` has written `seed_file` for this start."""
 
     @property
     def is_recorded(self) -> bool:

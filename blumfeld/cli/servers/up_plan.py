@@ -30,6 +30,7 @@ def load_seed(options: UpOptions) -> tuple[UpOptions, Seed | None]:
 
     with report_startup_errors():
         seed = read_seed(options.seed_file, show_progress=True)
+    seed.has_reported_missing_schemas = options.is_clone
     if seed.schemas and options.registry_at is None:
         options = options._replace(registry_at="")
     return options._replace(acls=(*options.acls, *seed.acls)), seed

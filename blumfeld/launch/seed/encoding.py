@@ -3,7 +3,7 @@
 An export has the schema IDs of its own registry, and the same ID can mean another schema in this one.
 
 Invariant: encoded data loads without a warning only if its ID belongs to its topic's subject, or if the seed's copy of
-`_schemas` and the registry agree on that ID.
+`_schemas` and the registry agree on that ID. `blumfeld clone` has its own warning for schemas that it did not copy.
 """
 
 from __future__ import annotations
@@ -34,6 +34,7 @@ class SeedEncoder:
     def __init__(self, client: RegistryClient, seed: Seed, warn: Callable[[str], None]) -> None:
         self._client = client
         self._warn = warn
+        self._checks_only_copied = seed.has_reported_missing_schemas
         self._subjects = {schema.subject for schema in seed.schemas}
         self._copied = replay_schemas(seed.schemas_topic.records) if seed.schemas_topic else {}
         self._served_text = cache(partial(served_text, client))
@@ -55,6 +56,8 @@ class SeedEncoder:
         for part in PARTS:
             subject = f"{topic.name}-{part}"
             uses = list(schema_uses(topic.records, [part]))
+            if self._checks_only_copied:
+                uses = [use for use in uses if use.schema_id in self._copied]
             foreign = self._foreign_ids(subject, uses) if uses else {}
             if subject in self._subjects:
                 kept = {use.position for use in uses} - foreign.keys()
@@ -107,8 +110,8 @@ class SeedEncoder:
             )
         return (
             f"the data has the schema ID {schema_id}, which does not belong to the subject {subject}. Write the "
-            "decoded data and its schema in the seed, or add the source's schemas with `blumfeld clone --topic "
-            "_schemas`"
+            "decoded data and its schema in the seed, or save the seed with `blumfeld clone SOURCE --records N "
+            "--topic TOPIC --topic _schemas --save FILE`, as a user who may read _schemas"
         )
 
     def _encode_part(

@@ -27,13 +27,14 @@ def client():
         yield kafka.registry._client
 
 
-def outcome(client, field, data, *, topic="t", schemas=SCHEMAS, copied=(), header=None):
+def outcome(client, field, data, *, topic="t", schemas=SCHEMAS, copied=(), header=None, is_clone=False):
     part = field.removesuffix("_base64")
     record = {"value": None, field: (data if field == part else b64encode(data)).decode()}
     if header:
         record["header_list"] = [{"name": f"__{part}_schema_id", "value_base64": b64encode(header).decode()}]
     topics = {topic: {"records": [record]}, "_schemas": {"records": list(copied)}}
     seed, warnings = read_seed({"schemas": schemas, "topics": topics}), []
+    seed.has_reported_missing_schemas = is_clone
     try:
         (loaded,) = SeedEncoder(client, seed, warnings.append).encode(seed.topics)[0].records
     except ValueError as error:
@@ -61,6 +62,13 @@ def outcome(client, field, data, *, topic="t", schemas=SCHEMAS, copied=(), heade
         ("value", LATEST + b"\6", {"schemas": {}}, "kept"),
         ("value", OTHER + b"\1", {"schemas": {}}, "kept, warned"),
         ("value", UNKNOWN + b"\6", {"topic": "no-subject"}, "kept, warned"),
+        ("value", UNKNOWN + b"\6", {"schemas": {}, "is_clone": True}, "kept"),
+        (
+            "value",
+            OTHER,
+            {"schemas": {}, "is_clone": True, "copied": [stored_schema("t", 4, '"null"')]},
+            "kept, warned",
+        ),
         ("key", UNKNOWN + b"abc", {"topic": "no-subject"}, "kept"),  # it may be a 64-bit integer
         ("key", KEY + b"\4ab", {"topic": "no-subject"}, "kept, warned"),
         ("value", OTHER + b"\1", {"copied": [stored_schema("other", 4, '"boolean"')]}, "kept"),
