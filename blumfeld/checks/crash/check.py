@@ -60,6 +60,7 @@ class Check:
     _baseline: Baseline = field(init=False)
     _tried: set[Experiment] = field(default_factory=set)
     _began_s: float = 0.0
+    _pending_label: str = ""
 
     def run(self) -> None:
         """Check the service, and fill in `report`."""
@@ -218,6 +219,7 @@ class Check:
                 broker.prepare(self.partitions, self.service.ignored_topics)
                 if not self._baseline.inputs:
                     self._baseline.inputs = with_partitions(self.read_inputs(broker), broker.partition_counts)
+                    self._show_label()
                 if self.service.dependencies is not None:
                     self.service.dependencies.reset()
                 with closing(Run(self.service, self._baseline, broker)) as run:
@@ -237,9 +239,17 @@ class Check:
 
     def _begin(self, label: str) -> None:
         self._began_s = time.monotonic()
-        self.show(f"{label:<29} ")
+        self._pending_label = label
+        if self._baseline.inputs:  # Until they are read, a warning about them or the seed would interrupt the row.
+            self._show_label()
+
+    def _show_label(self) -> None:
+        if self._pending_label:
+            self.show(f"{self._pending_label:<29} ")
+            self._pending_label = ""
 
     def _end(self, result: str) -> None:
+        self._show_label()
         self.show(f"{result:<14} {time.monotonic() - self._began_s:5.1f} s\n")
 
     def _add(self, name: str, run: Run, outcomes: Sequence[Outcome], covers: Sequence[str] = ()) -> None:
