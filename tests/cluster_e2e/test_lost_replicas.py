@@ -73,6 +73,10 @@ def test_a_log_is_kept_when_the_metadata_is_lost_and_deleted_with_its_topic(tmp_
         cluster.broker.stop()
         records = segment(tmp_path, 1, 0).read_bytes()
         shutil.rmtree(tmp_path / "1" / "__cluster_metadata-0")
+        hidden = (tmp_path / "1" / "t-0").rename(tmp_path / "hidden")  # A node with logs creates no new metadata.
+        cluster.start()
+        cluster.broker.stop()
+        hidden.rename(tmp_path / "1" / "t-0")
         cluster.start()
         (stray,) = tmp_path.glob("1/t-0.*-stray")
         assert (stray / f"{0:020}.log").read_bytes() == records

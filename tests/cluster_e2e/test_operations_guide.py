@@ -102,6 +102,9 @@ SCRIPTS = {
         stop data""",
     "Logs were renamed to `-stray`": """
         rm -r data/1/__cluster_metadata-0
+        mkdir hidden && mv data/1/*-[0-9]*/ hidden
+        blumfeld up --data data && stop data
+        mv hidden/* data/1
         blumfeld up --data data && stop data
         ls -d data/1/orders-*-stray
         ...

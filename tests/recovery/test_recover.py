@@ -66,6 +66,18 @@ def serving(data: Path, *arguments: str) -> Iterator[Kafka]:
         yield kafka
 
 
+def replace_metadata(data: Path) -> None:
+    """Give a single node the metadata of a new cluster, so that its next start renames its logs to stray logs."""
+    shutil.rmtree(data / "1" / METADATA)
+    logs = [path for path in (data / "1").iterdir() if path.is_dir()]
+    for log in logs:
+        log.rename(data.parent / log.name)
+    with running(data.parent, "--data", str(data)):
+        pass
+    for log in logs:
+        (data.parent / log.name).rename(log)
+
+
 @pytest.fixture(scope="module")
 def killed_broker(tmp_path_factory: pytest.TempPathFactory) -> Path:
     scratch = tmp_path_factory.mktemp("killed")
@@ -109,7 +121,7 @@ def test_a_topic_whose_metadata_is_destroyed_is_recreated_from_its_logs(data: Pa
 
 @pytest.mark.slow
 def test_strays_are_restored_without_replacing_a_live_log(data: Path, tmp_path: Path) -> None:
-    shutil.rmtree(data / "1" / METADATA)
+    replace_metadata(data)
     with running(tmp_path, "--data", str(data)) as broker:
         broker.kafka.topic("orders", partitions=1)
         broker.kafka.produce("orders", b"new")
@@ -134,7 +146,7 @@ def test_a_group_resumes_at_its_offsets_after_a_restore(data: Path, tmp_path: Pa
         broker.kafka.produce("orders", b"unread", partition=0)
         consumer.commit(offsets=[TopicPartition("orders", 0, 1)], asynchronous=False)
     old_id = (data / "1" / "orders-0" / "partition.metadata").read_text()
-    shutil.rmtree(data / "1" / METADATA)
+    replace_metadata(data)
     with running(tmp_path, "--data", str(data)) as broker:
         if has_new_id:
             broker.kafka.topic("orders", partitions=len(VALUES))
@@ -151,7 +163,7 @@ def test_a_permanent_stray_is_preferred_and_each_cause_is_shown(data: Path, tmp_
     expiring = shutil.copytree(data / "1" / "orders-0", data / "1" / f"orders-1.0-expires-{4 * 10**12}-stray")
     (expiring / "stray-cause").write_text("the leader lacks these uncommitted records\n")
     assert (expiring / SEGMENT).stat().st_size > (data / "1" / "orders-1" / SEGMENT).stat().st_size
-    shutil.rmtree(data / "1" / METADATA)
+    replace_metadata(data)
     with running(tmp_path, "--data", str(data)):
         pass
     output = recover("strays", "--data", data, "--execute")
