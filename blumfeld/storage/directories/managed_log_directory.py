@@ -27,8 +27,10 @@ from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
 from blumfeld.storage.coordinator_logs import recordable_start
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.directories.checkpoint import TopicPartition
+from blumfeld.storage.directories.contents import has_metadata_records, has_partition_logs
 from blumfeld.storage.directories.data_format import DATA_FORMAT, DATA_FORMAT_KEY, data_format_error
 from blumfeld.storage.directories.log_directory import LogDirectory
+from blumfeld.storage.directories.strays import list_strays
 from blumfeld.storage.errors import CorruptLog, StorageError
 from blumfeld.storage.log.leader_epoch_cache import MalformedCheckpoint
 
@@ -113,10 +115,11 @@ class ManagedLogDirectory(LogDirectory):
             stored.setdefault("node.id", stored.pop("broker.id"))
         for name, value in expected.items():
             if stored.get(name, value) != value:
+                advice = self._advise_emptying() if name == "cluster.id" else ""
                 raise StorageError(
                     f"log directory {self.path} belongs to {name} {stored[name]} according to {path}, but "
                     f"this broker has {name} {value}. Use the original configuration, or set log.dirs to a "
-                    "different directory; nothing was changed"
+                    f"different directory; nothing was changed{advice}"
                 )
         try:
             self.id = uuid_from_text(stored["directory.id"]) if "directory.id" in stored else entropy.uuid()
@@ -126,6 +129,19 @@ class ManagedLogDirectory(LogDirectory):
         updated[DATA_FORMAT_KEY] = str(DATA_FORMAT)
         if updated != stored:
             self.disk.write_file_atomically(path, checkpoint.encode_properties(updated))
+
+    def _advise_emptying(self) -> str:
+        """Return further advice for a directory of another cluster, unless it may hold records of a topic."""
+        with suppress(OSError):
+            if has_partition_logs(self.disk, self.path) or any(list_strays(self.disk, self.path)):
+                return ""
+            if has_metadata_records(self.disk, self.path):
+                return (
+                    ". The directory has no partition logs, but it has the other cluster's metadata. Empty the "
+                    "directory only if you no longer need that cluster"
+                )
+            return ". The directory has no logs. If it was formatted with the wrong ID, empty it and start again"
+        return ""
 
     def try_read_id(self) -> None:
         """Try to read the ID of a directory that failed to open, so that it can be reported as offline."""

@@ -1,0 +1,28 @@
+"""The advice for a directory of another cluster depends on what the directory holds."""
+
+import pytest
+
+from blumfeld.config.kafka_config import load
+from blumfeld.env.environment import Env
+from blumfeld.storage.errors import StorageError
+from blumfeld.storage.log_manager import LogManager
+
+
+@pytest.mark.parametrize(
+    ("log", "data", "ending"),
+    [
+        ("lost+found", b"", "empty it and start again"),
+        ("__cluster_metadata-0", b"", "empty it and start again"),
+        ("__cluster_metadata-0", b"x", "only if you no longer need that cluster"),
+        ("orders-0", b"x", "nothing was changed"),
+        (f"orders-0.{0:032}-stray", b"x", "nothing was changed"),
+    ],
+)
+def test_emptying_is_advised_only_for_a_directory_without_partition_logs(log, data, ending):
+    env = Env.in_memory()
+    env.disk.make_directories(f"/data/{log}")
+    env.disk.write_file_atomically(f"/data/{log}/{0:020}.log", data)
+    env.disk.write_file_atomically("/data/meta.properties", b"cluster.id=other\nnode.id=1\n")
+    logs = LogManager(load(settings=["log.dirs=/data"]), env.disk, env.clock, env.entropy)
+    with pytest.raises(StorageError, match=f"{ending}$"):
+        logs.open("shop", 1)
