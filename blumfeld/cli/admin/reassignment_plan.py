@@ -90,6 +90,7 @@ class ReassignmentPlan:
         self._cluster = cluster
         self._layout = layout
         self._sizes = sizes
+        self._reported_down: set[int] = set()
         self.moves = moves
 
     @classmethod
@@ -156,8 +157,10 @@ class ReassignmentPlan:
             await self.remove_throttle()
         raise click.ClickException(text)
 
-    async def wait(self, timeout_s: float | None) -> None:
+    async def wait(self, timeout_s: float | None, leaving: int | None = None) -> None:
         """Wait for the reassignments with a progress bar, then elect the preferred leaders.
+
+        `leaving` is the broker that is being decommissioned, if any.
 
         Raises:
             ClickException: The reassignments did not complete, or the user pressed Ctrl-C.
@@ -173,7 +176,13 @@ class ReassignmentPlan:
 
             try:
                 on_poll = advance if sys.stderr.isatty() else None
-                await wait_for_reassignments(self._cluster, self.moves, timeout_s=timeout_s, on_poll=on_poll)
+                await wait_for_reassignments(
+                    self._cluster,
+                    self.moves,
+                    timeout_s=timeout_s,
+                    on_poll=on_poll,
+                    on_brokers_down=lambda down: self._warn_of_brokers(down, leaving),
+                )
             except ReassignmentIncomplete as error:
                 raise click.ClickException(
                     f"{error}.\n{_still_running()}" if error.is_running else str(error)
@@ -182,6 +191,21 @@ class ReassignmentPlan:
                 raise click.ClickException(f"Interrupted. {_still_running()}") from None
         # A partition whose preferred replica is down keeps its leader, so failures are expected here.
         await elect_leaders(self._cluster, list(self.moves))
+
+    def _warn_of_brokers(self, down: Collection[int], leaving: int | None) -> None:
+        """Name each broker in `down` once, with the command that completes the moves without it."""
+        remaining = len(set(self._layout.destinations) - {*down, leaving})
+        for broker in sorted(set(down) - self._reported_down):
+            self._reported_down.add(broker)
+            planned = {key: state.replicas for key, state in self._layout.partitions.items()}
+            planned |= {key: move.target for key, move in self.moves.items()}
+            lacks_brokers = any(broker in replicas and len(replicas) > remaining for replicas in planned.values())
+            factor = f" --replication-factor {remaining}" if lacks_brokers and remaining else ""
+            then = "" if leaving is None else " Then repeat this command."
+            warn(
+                f"the reassignment waits for broker {broker}, which is down. Start it. If it is permanently lost, stop "
+                f"this command and run {advice(f'decommission {broker}{factor} --execute')}.{then}"
+            )
 
     async def cancel(self) -> None:
         """Cancel reassignments that are in progress. Raises ClickException if the controller rejects the request."""

@@ -122,7 +122,7 @@ async def command(
     if execute:
         await plan.start(throttle)
         await _elect_unclean(cluster, {key: plan.moves[key].target for key in offline})
-        await plan.wait(timeout_s)
+        await plan.wait(timeout_s, leaving=broker)
         await plan.remove_throttle(is_required=throttle is not None)
         if (await _plan(cluster, await read_layout(cluster), broker, factor)).moves:
             raise click.ClickException(

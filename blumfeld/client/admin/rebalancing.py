@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.client.admin import bulk_queries
@@ -129,11 +130,13 @@ async def wait_for_reassignments(
     *,
     timeout_s: float | None = None,
     on_poll: Callable[[Collection[TopicPartition]], Awaitable[None]] | None = None,
+    on_brokers_down: Callable[[Collection[int]], None] | None = None,
 ) -> None:
     """Wait until the reassignments in `moves` have completed and every running broker reports the new replicas.
 
     Args:
         on_poll: Called after each poll with the partitions that are still moving.
+        on_brokers_down: Called after each poll with the brokers that are down and that a move needs, if there are any.
 
     Raises:
         ReassignmentIncomplete: The timeout expired, the remaining moves are blocked by brokers that are down, or
@@ -149,7 +152,13 @@ async def wait_for_reassignments(
         if not pending:
             break
         now = clock.monotonic()
-        reason = await _why_blocked(cluster, pending)
+        metadata = await cluster.retry(partial(cluster.metadata, by_topic(pending)))
+        brokers = await describe_brokers(cluster)  # Metadata still lists a broker that was fenced just now.
+        running = {broker.id for broker in brokers.values() if not broker.is_fenced}
+        down = {broker for move in pending.values() for broker in _needed_brokers(move)} - running
+        if down and on_brokers_down is not None:
+            on_brokers_down(down)
+        reason = _why_blocked(pending, running, partition_states(metadata))
         if reason is None:
             last_unblocked = now
         if now - last_unblocked > BLOCKED_S or (timeout_s is not None and now - started > timeout_s):
@@ -163,18 +172,22 @@ async def wait_for_reassignments(
     await wait_for_metadata(cluster, {key: [move.target] for key, move in moves.items()})
 
 
-async def _why_blocked(cluster: ClusterClient, pending: Mapping[TopicPartition, Move]) -> str | None:
+def _needed_brokers(move: Move) -> tuple[int, ...]:
+    """Return the brokers that must be in sync before the controller completes a move."""
+    return move.target if len(move.target) < len(move.source) else move.adding
+
+
+def _why_blocked(
+    pending: Mapping[TopicPartition, Move], running: Collection[int], states: Mapping[TopicPartition, PartitionState]
+) -> str | None:
     """Check whether all pending reassignments are blocked, and if so return the reason for one of them.
 
     Return None if at least one can make progress. A reassignment is blocked if its partition has no leader or if it
     needs a broker that is down.
     """
-    metadata = await cluster.retry(lambda: cluster.metadata(by_topic(pending)))
-    running, states = {broker.node_id for broker in metadata.brokers}, partition_states(metadata)
     reason = None
     for partition, move in pending.items():
-        needed = move.target if len(move.target) < len(move.source) else move.adding
-        down = [broker for broker in needed if broker not in running]
+        down = [broker for broker in _needed_brokers(move) if broker not in running]
         if partition in states and states[partition].is_offline:
             reason = f"{partition} has no leader to copy from, so its reassignment is blocked"
         elif down:
