@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from argparse import Namespace
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from blumfeld.cli.kafka_tools.common import SingleValue, ToolParser, run_with_client, topic_pattern
@@ -14,7 +14,11 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.protocol.messages.metadata import MetadataResponse
 
+    AddingReplicas = Mapping[tuple[str | None, int], Sequence[int]]
+
 DEFAULT_CONFIG = 5
+REASSIGNMENTS_TIMEOUT_MS = 2500
+"""The wait for the controller's list of reassignments. It is short, because topics can be described without it."""
 _FILTERS = (
     "under-replicated-partitions",
     "unavailable-partitions",
@@ -77,7 +81,8 @@ async def _matching_topics(cluster: ClusterClient, options: Namespace) -> list[M
 async def _list_topics(cluster: ClusterClient, options: Namespace) -> None:
     topics = await _matching_topics(cluster, options)
     if _has_filter(options):
-        topics = [topic for topic in topics if await _filtered_partitions(cluster, topic, options)]
+        adding = await _adding_replicas(cluster, topics, options)
+        topics = [topic for topic in topics if await _filtered_partitions(cluster, topic, options, adding)]
     print("\n".join(topic.name or "" for topic in topics))
 
 
@@ -85,8 +90,40 @@ def _has_filter(options: Namespace) -> bool:
     return any(getattr(options, name.replace("-", "_")) for name in _FILTERS)
 
 
+async def _adding_replicas(
+    cluster: ClusterClient, topics: Sequence[MetadataResponse.Topic], options: Namespace
+) -> AddingReplicas:
+    """Return the replicas that reassignments are adding, if they can affect the output. Warn if they are unknown."""
+    uses_factor = options.under_replicated_partitions or not _has_filter(options)
+    # A reassignment completes once all replicas are in sync.
+    may_be_moving = any(len(p.isr_nodes) < len(p.replica_nodes) for topic in topics for p in topic.partitions)
+    if not (uses_factor and may_be_moving):
+        return {}
+    from blumfeld.client.errors import ClientError, NodeConnectionError, check
+    from blumfeld.protocol.messages.list_partition_reassignments import ListPartitionReassignmentsRequest
+
+    client, what = cluster.with_timeouts(0, REASSIGNMENTS_TIMEOUT_MS), "listing reassignments"
+    try:
+        if not await client.supports(ListPartitionReassignmentsRequest, 0):
+            return {}
+        response = await client.controller(ListPartitionReassignmentsRequest(), what)
+        check(response.error_code, what, response.error_message)
+    except (ClientError, NodeConnectionError) as error:
+        warn(f"replicas that a reassignment is adding count as regular replicas here: {error}")
+        return {}
+    return {(topic.name, p.partition_index): p.adding_replicas for topic in response.topics for p in topic.partitions}
+
+
+def _replication_factor(
+    topic: MetadataResponse.Topic, partition: MetadataResponse.Topic.Partition, adding: AddingReplicas
+) -> int:
+    """Return the number of a partition's replicas, without those that a reassignment is adding."""
+    new = adding.get((topic.name, partition.partition_index), ())
+    return sum(broker not in new for broker in partition.replica_nodes)
+
+
 async def _filtered_partitions(
-    cluster: ClusterClient, topic: MetadataResponse.Topic, options: Namespace
+    cluster: ClusterClient, topic: MetadataResponse.Topic, options: Namespace, adding: AddingReplicas
 ) -> list[MetadataResponse.Topic.Partition]:
     """Return the partitions that match a filter option, such as `--unavailable-partitions`."""
     needs_min_isr = options.under_min_isr_partitions or options.at_min_isr_partitions
@@ -95,7 +132,7 @@ async def _filtered_partitions(
     return [
         p
         for p in sorted(topic.partitions, key=lambda p: p.partition_index)
-        if (options.under_replicated_partitions and len(p.isr_nodes) < len(p.replica_nodes))
+        if (options.under_replicated_partitions and len(p.isr_nodes) < _replication_factor(topic, p, adding))
         or (options.unavailable_partitions and p.leader_id < 0)
         or (options.under_min_isr_partitions and (p.leader_id < 0 or len(p.isr_nodes) < min_isr))
         or (options.at_min_isr_partitions and len(p.isr_nodes) == min_isr)
@@ -147,16 +184,18 @@ async def _delete_topics(cluster: ClusterClient, options: Namespace) -> None:
 async def _describe_topics(cluster: ClusterClient, options: Namespace) -> None:
     from blumfeld.protocol.primitives import uuid_to_text
 
-    for topic in await _matching_topics(cluster, options):
+    topics = await _matching_topics(cluster, options)
+    adding = await _adding_replicas(cluster, topics, options)
+    for topic in topics:
         partitions = sorted(topic.partitions, key=lambda p: p.partition_index)
         if _has_filter(options):
-            partitions = await _filtered_partitions(cluster, topic, options)
+            partitions = await _filtered_partitions(cluster, topic, options, adding)
         else:
             settings = await _configs(cluster, topic.name or "")
             configs = ",".join(f"{name}={value}" for name, value in settings.items())
             print(
                 f"Topic: {topic.name}\tTopicId: {uuid_to_text(topic.topic_id)}\tPartitionCount: {len(partitions)}"
-                f"\tReplicationFactor: {len(partitions[0].replica_nodes)}\tConfigs: {configs}"
+                f"\tReplicationFactor: {_replication_factor(topic, partitions[0], adding)}\tConfigs: {configs}"
             )
         for p in partitions:
             print(
