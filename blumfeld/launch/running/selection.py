@@ -15,10 +15,12 @@ from blumfeld.launch.running.clusters import RUNNING, LocalCluster, local_hosts
 from blumfeld.launch.running.conflicts import format_address
 from blumfeld.launch.running.records import Address
 from blumfeld.node.errors import port_owner
+from blumfeld.node.plan import LOOPBACK
 from blumfeld.node.ports import bind_error
 from blumfeld.storage.directories.checkpoint import LOCK
 
 CONNECT_TIMEOUT_S: Final = 1.0
+_IPV6_LOOPBACK: Final = "::1"
 
 
 class SelectionError(Exception):
@@ -31,6 +33,7 @@ class NotRecorded(SelectionError):
 
 def clusters_at(clusters: Sequence[LocalCluster], address: Address) -> list[LocalCluster]:
     """Return the clusters with the best claim to `address`: a running node, or else a running cluster's node."""
+    address = _recorded_address(clusters, address)
     matching = [cluster for cluster in clusters if cluster.nodes_at(address)]
     return [cluster for cluster in matching if _serves(cluster, address)] or _prefer_running(matching)
 
@@ -52,7 +55,8 @@ def find_by_address(clusters: Sequence[LocalCluster], servers: Sequence[Address]
                 "or --data"
             )
         found = clusters_at(clusters, address)
-        if not any(_serves(cluster, address) for cluster in found) and any(is_in_use(host, port) for host in hosts):
+        recorded = _recorded_address(clusters, address)
+        if not any(_serves(cluster, recorded) for cluster in found) and any(is_in_use(host, port) for host in hosts):
             raise NotRecorded(f"{format_address(address)} belongs to {port_owner(port) or 'another process'}")
         selected += found
     return _only([cluster for cluster in clusters if cluster in selected])
@@ -64,6 +68,32 @@ def find_by_data(clusters: Sequence[LocalCluster], directory: str) -> LocalClust
     if not any(cluster.state == RUNNING for cluster in selected):
         check_unlocked([path, *Path(path).glob("*/")])
     return _only(selected)
+
+
+def _recorded_address(clusters: Sequence[LocalCluster], address: Address) -> Address:
+    """Return 127.0.0.1:PORT for the second address of a default listener, [::1]:PORT, and otherwise `address`.
+
+    Records omit that address. A node has it only while it has no IP rules, and only if no other process came first.
+    """
+    host, port = address
+    ipv4 = (LOOPBACK, port)
+    nodes = [node for cluster in clusters for node in cluster.nodes_at(ipv4)]
+    if not nodes or local_hosts(host) != {_IPV6_LOOPBACK}:
+        return address
+    if running := [node.entry.process for node in nodes if node.state == RUNNING and node.entry.process]:
+        return ipv4 if any(_listens_at(process.pid, (_IPV6_LOOPBACK, port)) for process in running) else address
+    is_taken = any(cluster.nodes_at(address) for cluster in clusters) or bind_error(_IPV6_LOOPBACK, port) is not None
+    return address if is_taken else ipv4
+
+
+def _listens_at(pid: int, address: Address) -> bool:
+    import psutil
+
+    with suppress(psutil.Error, OSError):
+        process = psutil.Process(pid)
+        sockets = process.net_connections("tcp6") if psutil.version_info >= (6,) else process.connections("tcp6")
+        return any(each.status == psutil.CONN_LISTEN and each.laddr == address for each in sockets)
+    return False
 
 
 def _keeps_data_in(cluster: LocalCluster, path: str) -> bool:

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import os
+import socket
+
 import pytest
 
 from blumfeld.env.disk import RealDisk
+from blumfeld.launch.running import selection
 from blumfeld.launch.running.clusters import read_clusters
 from blumfeld.launch.running.selection import NotRecorded, SelectionError, find_by_address, find_by_data
+from blumfeld.node.ports import bind_error
 from blumfeld.storage.directories.checkpoint import LOCK
 from tests.launch.running.fake_ports import Ports
 from tests.launch.running.fake_records import HOST
@@ -80,3 +85,29 @@ def test_a_locked_directory_must_belong_to_a_running_cluster(machine, tmp_path, 
         assert found == f"not recorded: Another process is still running on {data / locked}"
     else:
         assert found == (state and "id")
+
+
+@pytest.mark.skipif(bind_error("::1", 0) is not None, reason="needs IPv6")
+@pytest.mark.parametrize(
+    ("is_running", "owner", "expected"),
+    [
+        (True, "node", "shop"),
+        (True, "other", "not recorded"),
+        (True, None, "None"),
+        (False, "other", "not recorded"),
+        (False, None, "shop"),
+    ],
+)
+def test_the_ipv6_loopback_selects_a_running_node_only_if_it_listens_there(
+    machine, monkeypatch, is_running, owner, expected
+):
+    listens_at = selection._listens_at
+    monkeypatch.setattr(selection, "_listens_at", lambda _, at: owner != "other" and listens_at(os.getpid(), at))
+    with socket.create_server(("::1", 0), family=socket.AF_INET6) as listener:
+        port = listener.getsockname()[1]
+        record = machine.save(machine.node("shop 7", ports={1: port}))
+        if not is_running:
+            machine.kill(record.process)
+        if owner is None:
+            listener.close()
+        assert str(outcome(find_by_address, [("::1", port)])).startswith(expected)
