@@ -9,7 +9,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
 from blumfeld.rpc.errors import LoginFailed
-from blumfeld.security.sasl.exchange import AuthenticationError
+from blumfeld.security.sasl.exchange import AuthenticationError, ExplainsRejection
 
 if TYPE_CHECKING:
     from blumfeld.rpc.connection import ClientConnection
@@ -30,6 +30,8 @@ async def authenticate(connection: ClientConnection, name: str, login: ClientLog
             response = await connection.send_request(request, version, timeout_s)
             if response.error_code != ErrorCode.NONE:
                 reason = response.error_message or ErrorCode(response.error_code).text
+                if isinstance(exchange, ExplainsRejection) and (cause := exchange.explain_rejection()):
+                    reason = f"{reason}. {cause}"
                 raise LoginFailed(f"{name} rejected authentication with {login.mechanism}: {reason}")
             token = await maybe_await(exchange.step(bytes(response.auth_bytes)))
     except AuthenticationError as error:

@@ -59,7 +59,18 @@ def validate_unsecured_token(token: str, rules: UnsecuredRules, now_ms: int) -> 
     return ValidatedToken(name, int(expires_at * 1000))
 
 
-def _claims(token: str) -> Mapping[str, Any]:
+def unverified_expiry_s(token: str) -> float | None:
+    """Return the `exp` claim of a signed or unsigned token, if it has one. Use it only for messages."""
+    try:
+        _, claims = _decode(token)
+    except InvalidTokenError:
+        return None
+    expires_at = claims.get("exp")
+    return expires_at if _is_number(expires_at) else None
+
+
+def _decode(token: str) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
+    """Return a token's header and claims. Raises InvalidTokenError."""
     parts = token.replace("-", "+").replace("_", "/").split(".")  # `urlsafe_b64decode` warns of + and /
     try:
         header, claims = (json.loads(b64decode(part + "=" * (-len(part) % 4))) for part in parts[:2])
@@ -67,7 +78,12 @@ def _claims(token: str) -> Mapping[str, Any]:
         raise InvalidTokenError("the token is not a JSON Web Token") from error
     if not isinstance(header, dict) or not isinstance(claims, dict):
         raise InvalidTokenError("the token is not a JSON Web Token")
-    if header.get("alg") != "none" or parts[2:] != [""]:
+    return header, claims
+
+
+def _claims(token: str) -> Mapping[str, Any]:
+    header, claims = _decode(token)
+    if header.get("alg") != "none" or token.split(".")[2:] != [""]:
         raise InvalidTokenError("the token is signed, but this listener accepts only unsecured tokens")
     return claims
 

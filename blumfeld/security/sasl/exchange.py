@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeAlias, runtime_checkable
 
 if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
@@ -80,6 +80,15 @@ class ClientExchange(Protocol):
 
     def step(self, token: bytes) -> bytes | Awaitable[bytes | None] | None:
         """Return the reply to a server token, or None if the exchange is complete. May raise AuthenticationError."""
+        ...
+
+
+@runtime_checkable
+class ExplainsRejection(Protocol):
+    """A client exchange that can know more about a rejection than the server reveals."""
+
+    def explain_rejection(self) -> str | None:
+        """Return a likely cause and its fix, or None."""
         ...
 
 

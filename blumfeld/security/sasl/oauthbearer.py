@@ -27,6 +27,7 @@ from blumfeld.security.sasl.exchange import AuthenticationError, Step
 from blumfeld.security.sasl.jaas import login_module
 
 if TYPE_CHECKING:
+    from blumfeld.env.clock import Clock
     from blumfeld.security.oauth.key_sets import KeySet
     from blumfeld.security.oauth.sources import TokenSource
     from blumfeld.security.sasl.exchange import ClientExchange, SaslClientContext, SaslServerContext, ServerExchange
@@ -219,17 +220,20 @@ def connect(context: SaslClientContext) -> Callable[[], ClientExchange]:
 
     module = login_module(context.config, MODULE, context.jaas_property)
     get_token = token_source(context, module.options if module else {})
-    return lambda: OAuthBearerClient(get_token)
+    return lambda: OAuthBearerClient(get_token, context.env.clock)
 
 
 class OAuthBearerClient:
     """The client side of an OAUTHBEARER exchange. `get_token` returns the bearer token."""
 
-    def __init__(self, get_token: TokenSource) -> None:
+    def __init__(self, get_token: TokenSource, clock: Clock | None = None) -> None:
         self._get_token = get_token
+        self._clock = clock
+        self._sent = ""
 
     async def first(self) -> bytes:
-        return f"n,,\x01auth=Bearer {await self._get_token()}\x01\x01".encode()
+        self._sent = await self._get_token()
+        return f"n,,\x01auth=Bearer {self._sent}\x01\x01".encode()
 
     def step(self, token: bytes) -> bytes | None:
         """Process the server's reply. Return None if the reply is empty, because an empty reply means success.
@@ -238,3 +242,13 @@ class OAuthBearerClient:
         fails the authentication.
         """
         return _END if token else None
+
+    def explain_rejection(self) -> str | None:
+        """Name the token's expiry if it has passed on the client's clock. Servers answer only `invalid_token`."""
+        from blumfeld.env.times import iso_utc
+        from blumfeld.security.oauth.unsecured import unverified_expiry_s
+
+        expiry_s = unverified_expiry_s(self._sent)
+        if self._clock is None or expiry_s is None or not 0 <= expiry_s * 1000 <= self._clock.time_ms():
+            return None
+        return f"The token expired at {iso_utc(int(expiry_s * 1000))}; request a new one"

@@ -7,6 +7,7 @@ import json
 from base64 import urlsafe_b64encode
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -15,8 +16,11 @@ from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.config.values import ConfigError
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.environment import Env
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.rpc.errors import LoginFailed
+from blumfeld.rpc.sasl_client import authenticate
 from blumfeld.security.principal import Principal
-from blumfeld.security.sasl.exchange import AuthenticationError, Step
+from blumfeld.security.sasl.exchange import AuthenticationError, ClientLogin, Step
 from blumfeld.security.sasl.mechanisms import serve_mechanisms
 from blumfeld.security.sasl.oauthbearer import OAuthBearerClient
 from tests.security.oauth.tokens import NOW, key_set, token
@@ -294,3 +298,22 @@ async def test_client_first_message_is_validated(keys: Path, first: bytes, told:
     with pytest.raises(AuthenticationError) as raised:
         await exchange.step(text)
     assert told in (raised.value.client_message or "")
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        (token(exp=90), ". The token expired at 1970-01-01T00:01:30.000Z; request a new one"),
+        (unsigned(exp=NOW + 1), ""),
+        (unsigned(exp="soon"), ""),
+        (unsigned(exp=-(10**15)), ""),
+        ("opaque", ""),
+    ],
+    ids=["expired", "valid", "text", "no date", "opaque"],
+)
+async def test_a_rejected_client_names_the_expiry_of_its_token(text: str, cause: str) -> None:
+    rejection = Mock(error_code=ErrorCode.SASL_AUTHENTICATION_FAILED, error_message="invalid_token")
+    connection = Mock(send_request=AsyncMock(side_effect=[Mock(error_code=ErrorCode.NONE), rejection]))
+    login = ClientLogin("OAUTHBEARER", lambda: OAuthBearerClient(AsyncMock(return_value=text), ManualClock(NOW * 1000)))
+    with pytest.raises(LoginFailed, match=f"invalid_token{cause}$"):
+        await authenticate(connection, "broker", login, 1)
