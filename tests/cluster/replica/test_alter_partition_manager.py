@@ -196,3 +196,15 @@ async def test_every_change_without_a_result_is_retried(failure: Any) -> None:
     assert [len(request.topics) for request in channel.requests] == [2, 2]
     assert [partition.isr.committed for partition in world[1].replicas.all()] == [{1, 2}] * 2
     assert set(world[1].woken) == signals
+
+
+def test_superseded_changes_do_not_hold_up_the_next_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(budgets, "ALTER_PARTITION_CHANGES", 1)
+    world = FakeCluster(2)
+    world.create_topic([1, 2], partitions=2)
+    for index in range(2):
+        world.elect(1, [1], index)
+    world[2].fetch(world[1], times=2)
+    world.elect(2, [2], 0)
+    (topic,) = world[1].isr_queue.next_request().topics
+    assert [partition.partition_index for partition in topic.partitions] == [1]

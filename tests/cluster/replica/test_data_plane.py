@@ -13,6 +13,8 @@ from blumfeld.cluster.replica.data_plane import DataPlane
 from blumfeld.cluster.replica.purgatory import Purgatory
 from blumfeld.config.kafka_config import Config, Layer
 from blumfeld.env.environment import Env
+from blumfeld.protocol.messages.metadata_log import ConfigRecord
+from tests.cluster.fake_cluster import FakeCluster
 from tests.helpers.waiting import until
 
 
@@ -36,3 +38,12 @@ async def test_isr_check_runs_again_after_a_failure(monkeypatch: pytest.MonkeyPa
     await until(lambda: iterations >= 2)
     await plane.stop()
     assert all(isinstance(failure, LookupError) for failure in failures)
+
+
+def test_throttle_applies_beside_other_dynamic_configs() -> None:
+    world, env, config = FakeCluster(0), Env.in_memory(), Config([])
+    plane = DataPlane(env, config, 1, Mock(), Purgatory(env.clock), Mock(), "PLAINTEXT")
+    for name, is_throttled in (("background.threads", False), ("leader.replication.throttled.rate", True)):
+        world.commit(ConfigRecord(resource_type=4, resource_name="1", name=name, value="10"))
+        plane.reconfigure(config, world.image)
+        assert (plane.replicas.throttle is not None) is is_throttled

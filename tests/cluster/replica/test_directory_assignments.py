@@ -9,6 +9,7 @@ import pytest
 
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.cluster.metadata.cluster import ClusterImage
+from blumfeld.cluster.metadata.directories import LOST_DIRECTORY
 from blumfeld.cluster.replica import directory_assignments
 from blumfeld.cluster.replica.directory_assignments import DirectoryAssignments
 from blumfeld.cluster.replica.follower_state import Membership
@@ -63,10 +64,11 @@ async def settled(manager: DirectoryAssignments) -> None:
 
 async def test_simultaneous_assignments_share_one_request() -> None:
     controller, manager = assignments()
-    for index in range(3):
-        manager.submit(TOPIC, index, A if index else B)
+    directories = {(TOPIC, 0): B, (TOPIC, 1): A, (TOPIC, 2): A, (b"u" * 16, 0): A}
+    for replica, directory in directories.items():
+        manager.submit(*replica, directory)
     await settled(manager)
-    assert controller.known == {(TOPIC, 0): B, (TOPIC, 1): A, (TOPIC, 2): A}
+    assert controller.known == directories
     assert len(controller.requests) == 1
 
 
@@ -112,3 +114,13 @@ def test_replica_in_another_directory_than_in_metadata_is_reported() -> None:
     world[1].logs.directory_of = lambda log: A  # type: ignore[method-assign]
     topic_id = world.create_topic([1])
     assert world[1].directories == {(topic_id, 0): A}
+
+
+async def test_wait_ends_only_when_the_last_lost_replica_is_acknowledged(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(directory_assignments, "MAX_PER_REQUEST", 1)
+    monkeypatch.setattr(directory_assignments, "RETRY_BACKOFF_S", 0)
+    controller, manager = assignments()
+    for index in range(2):
+        manager.submit(TOPIC, index, LOST_DIRECTORY)
+    await manager.wait_for_lost_replica_reports()
+    assert list(controller.known) == [(TOPIC, 0), (TOPIC, 1)]

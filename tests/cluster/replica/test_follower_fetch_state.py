@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
 from blumfeld.cluster.replica.follower_fetch_state import FollowerFetchState
@@ -705,3 +707,42 @@ def test_corrupt_leader_epoch_is_logged_and_fixed_by_the_next_leader(
     world.elect(3, [3])
     follow(3)
     assert bytes_of(world, 2) == bytes_of(world, 3)
+
+
+def test_request_forgets_exactly_the_partitions_that_are_no_longer_followed(world: FakeCluster) -> None:
+    topic_ids = [world.create_topic([1, 2], name=name, partitions=4) for name in "tu"]
+    world.replicate()
+    for partition in world[2].replicas.all():
+        world[2].replication(1).unfollow(partition)
+        if partition.index < 2:
+            world[2].replication(1).follow(partition)
+    forgotten = world[2].next_fetch_request(world[1]).forgotten_topics_data
+    assert {topic.topic_id: topic.partitions for topic in forgotten} == {topic_id: [2, 3] for topic_id in topic_ids}
+
+
+def test_result_for_a_removed_partition_does_not_hide_the_later_results(world: FakeCluster) -> None:
+    world.create_topic([1, 2], name="first")
+    world.create_topic([1, 2], partitions=2)
+    world[1].produce("a", index=1)
+    response = world[1].serve(world[2].next_fetch_request(world[1]))
+    world[2].replication(1).unfollow(world[2].partition(0))
+    world[2].apply_fetch_response(world[1], world[2].replication(1).request_number, response)
+    assert world[2].values(1) == ["a"]
+
+
+def test_partition_resumes_when_its_throttle_ends_although_another_stays_throttled(world: FakeCluster) -> None:
+    world.create_topic([1, 2], partitions=2)
+    for index in range(2):
+        world.elect(1, [1], index)
+        world[1].produce("a", index=index)
+    replication, throttled = world[2].replication(1), {0, 1}
+    replication._options.throttle = Mock(covers=lambda partition: partition.index in throttled, wait_s=lambda _: 5)
+    response = world[1].serve(world[2].next_fetch_request(world[1]))
+    for data in response.responses[0].partitions:
+        data.high_watermark = 100  # Only a follower that is behind is throttled.
+    world[2].apply_fetch_response(world[1], replication.request_number, response)
+    assert world[2].next_fetch_request(world[1]) is None
+    throttled.remove(1)
+    world.clock.advance(1)
+    (topic,) = world[2].next_fetch_request(world[1]).topics
+    assert [partition.partition for partition in topic.partitions] == [1]

@@ -41,3 +41,13 @@ def test_partitions_leave_the_report_when_they_are_deleted_or_get_a_leader():
     world.change(0, "u", leader=2)
     assert not reporter.apply(difference(before, world.image))
     assert reported(reporter) == {(ids["u"], 1): 0}
+
+
+def test_report_has_the_leader_epoch_of_the_last_record():
+    world = FakeCluster(2)
+    topic_id = world.create_topic([1, 2])
+    for value in ("epoch 0", "epoch 1"):
+        world[1].produce(value)
+        world.elect(1, [1, 2])
+    world.change(leader=-1)
+    assert decode_log_ends(LogEndReporter(world[1].replicas).report())[topic_id, 0].last_epoch == 1

@@ -77,3 +77,21 @@ def test_the_advice_avoids_a_secured_inter_broker_listener(leader, caplog, proto
         listeners["CLIENTS"] = Endpoint("CLIENTS", "host1", 9092, 3)
     leader.change(isr=[1])
     assert options in caplog.text
+
+
+@pytest.mark.parametrize("noticed_by", ["metadata change", "periodic check"])
+def test_each_stalled_topic_is_logged_once(caplog, noticed_by):
+    world, leaders = FakeCluster(), {"followed": 2, "orders": 1, "payments": 1}
+    for name in leaders:
+        world.create_topic([1, 2, 3], name=name, min_isr=2)
+    before, log = world.image, MinIsrLog(world[1].replicas, world.clock, "PLAINTEXT")
+    for name, leader in leaders.items():
+        world.change(topic=name, leader=leader, isr=[leader])
+    first = (
+        log.apply_steps(difference(before, world.image).topics)
+        if noticed_by == "metadata change"
+        else log.check_steps()
+    )
+    for steps in (first, log.check_steps()):
+        list(steps)
+        assert [name for message in caplog.messages for name in leaders if name in message] == ["orders", "payments"]

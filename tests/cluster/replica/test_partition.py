@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.cluster.metadata.directories import LOST_DIRECTORY
+from blumfeld.cluster.replica.follower_state import Follower
 from blumfeld.cluster.replica.partition import Role
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition import AlterPartitionRequest, AlterPartitionResponse
@@ -613,3 +614,40 @@ def test_metadata_completes_a_reassignment_whose_isr_change_is_already_applied(w
     known = world.image.topics.partition_by_name("t", 0)
     partition.become_leader(known._replace(replicas=(1, 2), isr=(1, 2)), 0.0)
     assert set(partition.followers) == {2}
+
+
+def test_follower_was_last_caught_up_when_the_leaders_log_ended_at_its_offset() -> None:
+    follower = Follower(2)
+    for now, offset, leader_end, caught_up in [
+        (1, 5, 5, 1),
+        (2, 5, 9, 1),
+        (3, 7, 12, 1),
+        (4, 12, 15, 3),
+        (5, 15, 15, 5),
+    ]:
+        follower.record_fetch(offset, 0, leader_end, 1, now)
+        assert follower.last_caught_up == caught_up
+
+
+def test_first_append_after_an_idle_period_removes_no_follower_from_the_isr(world: FakeCluster) -> None:
+    world.create_topic([1, 2, 3])
+    world.replicate()
+    world.clock.advance(60)
+    world.replicate()
+    world[1].produce("a")
+    list(world[1].replicas.shrink_isrs_steps())
+    assert world[1].proposals == []
+
+
+@pytest.mark.parametrize("followers", [(2, 3), (3, 2)], ids=str)
+def test_low_watermark_waits_for_the_slowest_follower(world: FakeCluster, followers: tuple[int, int]) -> None:
+    world.create_topic([1, 2, 3])
+    world[1].produce("a")
+    world.replicate()
+    leader = world[1].partition()
+    leader.delete_records(1)
+    world[1].replicas.notify_waiters(leader)
+    for follower in followers:
+        assert leader.leader_state.low_watermark == 0
+        world[follower].fetch(world[1], times=2)
+    assert leader.leader_state.low_watermark == 1

@@ -211,3 +211,29 @@ async def test_early_expiry_includes_deadlines_at_the_limit(purgatory: Purgatory
     purgatory.expire_matching(lambda attempt: True, within_s=1.0)
     assert (at_limit.done(), later.done()) == (True, False)
     purgatory.close()
+
+
+@pytest.mark.parametrize("completed", [2, 200])  # Many completed operations cause a purge.
+@pytest.mark.parametrize("event", ["timeout", "early expiry", "close"])
+async def test_completed_operations_do_not_hold_up_the_pending_ones(purgatory, clock, event, completed) -> None:
+    pending = [purgatory.wait(["a"], timeout_ms, RecordingCallback()) for timeout_ms in (500, 600)]
+    for _ in range(completed):
+        purgatory.wait(["b"], 100, RecordingCallback()).cancel()
+    if event == "timeout":
+        clock.advance(1)
+        purgatory.expire()
+    elif event == "early expiry":
+        purgatory.expire_matching(lambda _: True)
+    else:
+        purgatory.close()
+    assert [future.done() for future in pending] == [True, True]
+
+
+async def test_timer_is_set_to_the_earliest_pending_deadline(purgatory: Purgatory) -> None:
+    for timeout_ms in (100, 200):
+        purgatory.wait(["a"], timeout_ms, RecordingCallback()).cancel()
+    purgatory.wait(["a"], 60_000, RecordingCallback())
+    before = asyncio.get_running_loop().time()
+    purgatory.expire()
+    assert purgatory._timer.when() > before + 59
+    purgatory.close()

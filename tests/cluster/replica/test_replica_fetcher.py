@@ -7,11 +7,13 @@ from collections.abc import AsyncIterator
 from concurrent.futures import Future
 from contextlib import asynccontextmanager
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.api.list_offsets import list_offsets
+from blumfeld.cluster.replica import replica_fetcher
 from blumfeld.cluster.replica.partition import Partition
 from blumfeld.cluster.replica.replica_fetcher_manager import IDLE_WAIT_MS, ReplicaFetcherManager, _idle_wait_ms
 from blumfeld.concurrency import budgets
@@ -308,3 +310,47 @@ async def test_stopping_leaves_no_task_behind(world: ListeningCluster) -> None:
 )
 def test_idle_follower_fetches_well_within_the_lag_limit(settings: dict[str, str], wait_ms: int) -> None:
     assert _idle_wait_ms(Config([Layer("test", settings)])) == wait_ms
+
+
+async def test_one_offset_lookup_resets_each_partition_to_its_own_log_start(world: ListeningCluster) -> None:
+    for name in "tu":
+        world.create_topic([1, 2], name=name, partitions=2)
+    for start, partition in enumerate(world[1].replicas.all(), 1):
+        world.change(partition.index, partition.topic, isr=[1])
+        partition.append_as_leader(batch(*"x" * start), acks=1, now=0, now_ms=world.clock.time_ms())
+        partition.delete_records(start)
+    look_up = world.peer.handlers[ApiKey.LIST_OFFSETS] = Mock(wraps=world.peer.handlers[ApiKey.LIST_OFFSETS])
+    async with fetching(world) as fetchers:
+        for partition in world[2].replicas.all():
+            fetchers.follow(partition)
+        await until(lambda: world[2].partition().log_start_offset)
+        assert [partition.log_start_offset for partition in world[2].replicas.all()] == [1, 2, 3, 4]
+        assert look_up.call_count == 2, "one request for the end offsets, and one for the start offsets"
+
+
+@pytest.mark.parametrize("event", ["stop", "registration"])
+async def test_both_busy_connections_are_closed(world: ListeningCluster, monkeypatch, event: str) -> None:
+    clients, long_polls = [], []
+
+    async def send(request, **options):
+        if request.session_epoch == 0:
+            return world[1].serve(request)
+        long_polls.append(asyncio.Future())
+        return await long_polls[-1]
+
+    def connect(env, host, port, **options):
+        clients.append(Mock(host=host, port=port, send=send))
+        return clients[-1]
+
+    monkeypatch.setattr(replica_fetcher, "NodeClient", connect)
+    async with fetching(world) as fetchers:
+        world.create_topic([1, 2], name="a")
+        await until(lambda: len(long_polls) == 1)
+        world.create_topic([1, 2], name="b")
+        await until(lambda: len(long_polls) == 2)
+        if event == "stop":
+            await fetchers.stop()
+        else:
+            fetchers.on_registered()
+        assert [client.close.called for client in clients] == [True, True]
+        assert [response.cancelled() for response in long_polls] == [True, True]

@@ -10,8 +10,11 @@ from unittest.mock import patch
 
 import pytest
 
+from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.cluster.metadata.directories import LOST_DIRECTORY
+from blumfeld.cluster.metadata.image import EMPTY_IMAGE
 from blumfeld.cluster.metadata.topics import RECOVERING
+from blumfeld.cluster.replica.replica_logs import ReplicaLogs
 from blumfeld.env.disk import RealDisk
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.env.memory_disk import MemoryDisk
@@ -438,3 +441,25 @@ def test_deleting_a_topic_deletes_its_expiring_stray_logs_in_every_directory(mov
     moving.commit(REMOVALS[0])
     moving.office.advance(ms=1_000)
     assert moving.strays == []
+
+
+@pytest.mark.parametrize("is_reassigned", [False, True])
+@pytest.mark.parametrize("records_per_delta", [1, 100])
+def test_startup_deletes_the_logs_of_all_recorded_removals(is_reassigned: bool, records_per_delta: int) -> None:
+    broker = Broker(FaultyDisk(0), "/a")
+    topic_ids, records = {"without-log": b"x" * 16, "t": ID_A, "u": ID_B}, []
+    for name, topic_id in topic_ids.items():
+        topic, partition = broker.topic(topic_id)
+        topic.name = name
+        reassignment = PartitionChangeRecord(partition_id=0, topic_id=topic_id, replicas=[2], isr=[2], leader=2)
+        records += [topic, partition, reassignment if is_reassigned else RemoveTopicRecord(topic_id=topic_id)]
+    for name in "tu":
+        broker.logs.create(name, 0, topic_ids[name]).append_as_follower(sized_batch(BATCH_BYTES))
+
+    logs, image = ReplicaLogs(broker.logs, 1, lambda *_: True), EMPTY_IMAGE
+    for offset in range(0, len(records), records_per_delta):
+        delta = MetadataDelta(image).replay_all(records[offset : offset + records_per_delta])
+        image = delta.apply(offset, 1)
+        logs.record_removals(delta.topics, has_replica=lambda _: False)
+    assert logs.remove_unassigned(image.topics) == 2
+    assert broker.strays == []

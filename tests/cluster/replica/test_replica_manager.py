@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import errno
+
 import pytest
 
 from blumfeld.cluster.metadata.delta import difference
 from blumfeld.env.memory_disk import MemoryFile
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.metadata_log import ConfigRecord, RemoveTopicRecord
 from blumfeld.storage.log.log_config import LogConfig
 from blumfeld.storage.log.unified_log import Log
 from tests.cluster.fake_cluster import TOPIC, FakeCluster, batch
@@ -112,3 +115,86 @@ def test_the_isr_is_not_full_while_one_replica_is_missing() -> None:
     assert world[1].replicas.has_full_isr(log)
     world.elect(1, [1, 2])
     assert not world[1].replicas.has_full_isr(log)
+
+
+def two_topics() -> FakeCluster:
+    """Return a cluster in which broker 1 leads both partitions of the topics u and t."""
+    world = FakeCluster(3)
+    for name in ("u", TOPIC):
+        world.create_topic([1, 2, 3], name=name, partitions=2)
+    return world
+
+
+def test_topics_that_are_deleted_together_disappear_together() -> None:
+    world = two_topics()
+    world.metadata_blocked.add(1)
+    world.commit(*(RemoveTopicRecord(topic_id=topic_id) for topic_id in world.image.topics.by_id))
+    steps = world[1].replicas.apply_steps(difference(world[1].image, world.image), world.image)
+    next(steps)
+    assert [world[1].replicas.partitions_of(name) for name in "tu"] == [{}, {}]
+    list(steps)
+    assert list(world[1].logs.logs()) == []
+
+
+@pytest.mark.parametrize(
+    ("resource_type", "names", "expected"),
+    [
+        (2, ["t", "u"], [2, 2, 2, 2]),
+        (2, ["t"], [1, 1, 2, 2]),
+        (4, [""], [2, 2, 2, 2]),
+        (4, ["1"], [2, 2, 2, 2]),
+        (4, ["2"], [1, 1, 1, 1]),
+    ],
+    ids=["both topics", "one topic", "cluster", "this broker", "another broker"],
+)
+def test_min_insync_replicas_reaches_every_partition_that_it_applies_to(resource_type, names, expected) -> None:
+    world, config = two_topics(), {"name": "min.insync.replicas", "value": "2"}
+    world.commit(*(ConfigRecord(resource_type=resource_type, resource_name=name, **config) for name in names))
+    assert [partition.leader_state.min_in_sync for partition in world[1].replicas.all()] == expected
+
+
+def test_every_lagging_partition_shrinks_and_expands_its_isr() -> None:
+    world = two_topics()
+    world.replicate()
+    for index in range(2):
+        world[1].produce("a", index=index)
+    world[2].fetch(world[1], times=2)
+    world.clock.advance(31)
+    list(world[1].replicas.shrink_isrs_steps())
+    world.complete_isr_change(world[1])
+    assert [len(partition.isr.committed) for partition in world[1].replicas.all()] == [3, 3, 2, 2]
+    world.replicate()
+    world.complete_isr_change(world[1])
+    assert world[1].membership.isr_shrinks == 2
+    assert world[1].membership.isr_expands == 2
+
+
+def test_followers_that_are_unfenced_together_join_their_isrs_without_another_fetch() -> None:
+    world = FakeCluster(3)
+    for name, follower in (("t", 2), ("u", 3)):
+        world.create_topic([1, follower], name=name)
+        world.fence(follower)
+        world.change(topic=name, isr=[1])
+    world.replicate()
+    assert world[1].proposals == []
+    world.metadata_blocked.add(1)
+    for follower in (2, 3):
+        world.fence(follower, fenced=False)
+    world.publish(1)
+    assert [proposal.partition.topic for proposal in world[1].proposals] == ["t", "u"]
+
+
+def test_every_replica_in_a_failed_directory_stops_fetching() -> None:
+    follower = two_topics()[2]
+    for index in range(2):
+        follower.partition(index).log.log_dir.fail(OSError(errno.EIO, "Input/output error"), "writing")
+    follower.replicas.directory_failed()
+    assert [partition.topic for partition in follower.follows.leaders] == ["u", "u"]
+
+
+def test_every_unassigned_log_is_removed_and_counted() -> None:
+    broker = two_topics()[1]
+    for index in range(2):
+        broker.logs.create("gone", index, b"x" * 16)
+    assert broker.replicas.remove_strays() == 2
+    assert [log.topic for log in broker.logs.logs()] == ["u", "u", "t", "t"]

@@ -89,3 +89,9 @@ def test_an_aborted_transaction_inside_another():
     transactions = CleanedTransactions([inner, outer])
     assert transactions.on_data_batch(data(0, 1))
     assert transactions.on_data_batch(data(1, 2))
+
+
+def test_pass_can_begin_within_two_aborted_transactions() -> None:
+    transactions = CleanedTransactions([AbortedTransaction(1, 0, 7, 1), AbortedTransaction(2, 1, 8, 9)])
+    assert transactions.on_data_batch(data(5, 2))
+    assert transactions.on_data_batch(data(6, 1))

@@ -22,6 +22,7 @@ from blumfeld.storage.cleaner.compaction import (
     find_cleanable_range,
     needs_compaction,
 )
+from blumfeld.storage.errors import CorruptLog
 from tests.storage.history import DIRECTORY, History, assert_indexes_agree
 
 _DAY_MS = 86_400_000
@@ -504,3 +505,116 @@ def test_small_batches_are_compacted_as_by_the_general_path(seed, monkeypatch):
     monkeypatch.setattr(compaction, "map_small_batches", lambda _, batches, *__: next(batches, None))
     monkeypatch.setattr(BatchFilter, "clean_small", lambda _, batches, *__: next(batches, None))
     assert with_fast_path == compact_twice()
+
+
+# Several segments, producers and transactions in one round.
+def test_sizes_and_counts_cover_every_segment() -> None:
+    history = full_history()
+    for producer_id in (1, 2):
+        history.put(f"p{producer_id}", "v", producer_id=producer_id, transactional=True)
+        history.end(producer_id, commit=True)
+    history.roll()
+    log, size = history.log, history.log.size
+    due = find_cleanable_range(log, log.segments[2].base_offset, history.clock.time_ms())
+    assert due.total_bytes == size
+    assert due.dirty_bytes == size - log.segments[0].size - log.segments[1].size
+    result = history.compact()
+    assert result.bytes_read == size
+    assert result.bytes_written == log.size
+    assert result.records_read == 204
+    assert result.records_kept == 14
+    assert log.compacted_to == 204
+    log.truncate_to(195)
+    assert log.compacted_to == 195
+
+
+def test_records_beyond_a_full_offset_map_count_as_kept() -> None:
+    history = History(segment_bytes=1 << 20)
+    for number in range(100):
+        history.put(f"k{number}", "v", codec=1)
+    history.roll()
+    result = history.compact(map_bytes=4096)
+    assert result.end < 98
+    assert result.records_kept == 100
+
+
+def test_last_batch_of_every_producer_survives_without_its_records() -> None:
+    history = History()
+    for producer_id in (1, 2, 1, 2, -1):
+        history.put("k", "v", producer_id=producer_id)
+    history.roll()
+    history.compact()
+    assert {batch.base_offset: batch.record_count for batch in history.batches()} == {2: 0, 3: 0, 4: 1}
+
+
+def test_merged_segment_indexes_every_aborted_transaction() -> None:
+    history = History()
+    for producer_id in (1, 2):
+        history.put("k", "v", producer_id=producer_id, transactional=True)
+        history.end(producer_id, commit=False)
+        history.roll()
+    history.compact()
+    assert [aborted.producer_id for aborted in history.log.segments[0].txn_index.all()] == [1, 2]
+
+
+def test_missing_index_entry_is_noticed_at_a_marker_several_segments_later() -> None:
+    history = History(min_compaction_lag_ms=1000)
+    history.put("k", "committed")
+    history.put("k", "aborted", producer_id=1, transactional=True)
+    history.roll()
+    history.clock.advance(2)  # Only the first segment is old enough to be compacted.
+    history.put("other", "v")
+    history.roll()
+    history.end(1, commit=False)
+    history.log.active.txn_index.reset()
+    with pytest.raises(CorruptLog, match="contradicts the ABORT marker"):
+        history.compact()
+
+
+def test_second_index_entry_that_reaches_into_the_clean_section_removes_nothing() -> None:
+    history = History()
+    history.put("k", "committed", producer_id=2, transactional=True)
+    history.end(2, commit=True)
+    history.roll()
+    for producer_id in (1, 2):
+        history.put("k", "aborted", producer_id=producer_id, transactional=True)
+        history.end(producer_id, commit=False)
+    index = history.log.active.txn_index
+    first, second = index.all()
+    second.first_offset = 0
+    index.replace([first, second])
+    history.roll()
+    with pytest.raises(CorruptLog, match="contradicts the COMMIT marker"):
+        history.compact(first_dirty=2)
+
+
+@pytest.mark.parametrize(("step_ms", "index_bytes"), [(0, 48), (1, 72)], ids=["offset index", "time index"])
+def test_segments_are_merged_only_while_their_indexes_fit(step_ms: int, index_bytes: int) -> None:
+    history = History(index_interval_bytes=0, segment_index_bytes=index_bytes)
+    for offset in range(16):  # Each segment fills half of the index.
+        history.put(str(offset), "v")
+        history.clock.advance(ms=step_ms)
+        if offset % 4 == 3:
+            history.roll()
+    history.compact()
+    assert [segment.base_offset for segment in history.log.segments] == [0, 8, 16]
+    assert history.log.snapshots.offsets == [8, 16]
+
+
+def test_delete_horizon_preserves_records_of_every_size() -> None:
+    history = History(segment_bytes=1 << 20)
+    history.write((b"deleted", None), (b"medium", b"x" * 100), (b"large", b"x" * 10_000))
+    history.roll()
+    before = history.data()
+    history.compact()
+    assert history.batches()[0].delete_horizon is not None
+    assert history.data() == before
+
+
+def test_round_ends_after_the_last_segment_even_if_that_ends_with_a_gap() -> None:
+    history = History()
+    for key in "abc":
+        history.put(key, "v")
+        history.roll()
+    history.reopen(deleting=f"{2:020}.*")
+    assert history.compact().end == 3

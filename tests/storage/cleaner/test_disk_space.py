@@ -126,9 +126,9 @@ def test_disk_that_is_full_although_it_reports_free_space_is_retried_later(harne
 
 
 def test_warning_states_the_space_for_all_segments_that_are_merged(harness, caplog):
-    log = dirty_log(harness, keys=99, segments=2)
-    harness.advance(1000)  # The round groups both segments while there is room.
+    log = dirty_log(harness, keys=99, segments=4)
+    harness.advance(1000)  # The round groups the segments while there is room.
     leave_45_percent_free(harness.disk)
     run(harness)
     (warning,) = warnings(caplog)
-    assert int(warning.partition("needs up to ")[2].split()[0]) > log.size
+    assert f"needs up to {log.size * 4 // 3 + 1} bytes" in warning

@@ -334,3 +334,9 @@ def test_recovery_removes_both_copies_if_the_second_does_not_fit(harness):
     assert isinstance(harness.open().damaged.damage_of("t", 0), NoRoomForCopy)
     assert [path for path in files_of(harness.disk) if "stray" in path] == []
     assert harness.disk.read_file(f"/a/t-0/{6:020}.log") == data
+
+
+def test_restart_beyond_the_end_first_lowers_the_recovery_point_below_all_segments(harness):
+    filled(harness, 9)
+    harness.restart().get("t", 0).truncate_and_start_at(20)
+    assert harness.file(checkpoint.RECOVERY_POINTS) == "0\n1\nt 0 0\n"

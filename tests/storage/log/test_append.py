@@ -274,3 +274,16 @@ def test_only_the_batches_with_another_codec_are_recompressed(bench: LogHarness)
     written = list(iterate_batches(bench.read(0).records))
     assert [each.codec for each in written] == [Codec.GZIP] * 3
     assert [record.value for each in written for record in read_records(each)] == [b"a", b"b", b"c"]
+
+
+def test_newest_batch_of_an_append_decides_whether_the_segment_rolls(bench: LogHarness) -> None:
+    bench.configure(segment_ms=1000)
+    bench.append()
+    bench.append(batch() + batch(timestamp=NOW + 1001) + batch())
+    assert [segment.base_offset for segment in bench.log.segments] == [0, 1]
+
+
+def test_wrong_crc_of_the_second_batch_rejects_the_whole_append(bench: LogHarness) -> None:
+    data = batch(b"intact") + batch(b"intact").replace(b"intact", b"broken")
+    assert bench.try_append(data).error is ErrorCode.CORRUPT_MESSAGE
+    assert bench.log.log_end_offset == 0

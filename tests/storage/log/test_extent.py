@@ -9,7 +9,7 @@ import pytest
 from blumfeld.env.disk import RealDisk
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.directories import checkpoint
-from blumfeld.storage.errors import IncompleteLog
+from blumfeld.storage.errors import IncompleteLog, NoRoomForCopy
 from blumfeld.storage.log import extent, leader_epoch_cache
 from blumfeld.storage.log.extent import Extent
 from blumfeld.storage.log.leader_epoch_cache import MalformedCheckpoint
@@ -294,3 +294,12 @@ def test_compaction_widens_neither_of_two_gaps(two_gaps):
         two_gaps.advance(MINUTE_MS)
     assert offsets(read(log, 6).records) == []
     assert damage(two_gaps.kill()) is None
+
+
+def test_truncation_into_a_gap_changes_nothing_without_room_for_a_stray_log(two_gaps):
+    log = accept_loss(two_gaps)
+    log.roll()
+    segments, two_gaps.disk.max_free_bytes = list(log.segments), 1000
+    with pytest.raises(NoRoomForCopy):
+        log.truncate_to(10)
+    assert log.segments == segments

@@ -113,3 +113,21 @@ def test_the_next_abort_restores_an_index_that_was_deleted_while_the_log_was_ope
         end(bench, producer, commit=False)
     expected = entries(bench.log)
     assert entries(bench.restart()) == expected
+
+
+@pytest.mark.parametrize("deleted", ["*index", "*.txnindex", "*.txnindex *.snapshot"])
+def test_every_segment_gets_its_indexes_back(bench, deleted):
+    for producer in (1, 2, 3, 4):
+        write(bench, producer, 0)
+        bench.log.roll()
+    # Producer 9 has no records. The startup does not read the markers that are followed by many batches.
+    for producer, later_batches in ((9, 0), (4, 0), (3, 0), (2, 12), (1, 12)):
+        end(bench, producer, commit=False)
+        bench.fill(later_batches)
+        bench.log.roll()
+    expected = entries(bench.log)
+    bench.log.close()
+    delete(bench, deleted)
+    log = bench.open(clean=True)
+    assert entries(log) == expected
+    assert [segment for segment in log.segments[:-1] if not bench.disk.exists(segment.offset_index.path)] == []

@@ -4,6 +4,7 @@ import pytest
 
 from blumfeld.env.memory_disk import MemoryDisk
 from blumfeld.storage.causes import DeletionCause
+from blumfeld.storage.log import invariants
 from tests.storage.manager_harness import ID_A, LogManagerHarness, fill
 
 CHANGES = {
@@ -31,3 +32,14 @@ def test_broken_invariant_is_asserted(clock, change, name, value, message):
     setattr(log, name, value)
     with pytest.raises(AssertionError, match=message):
         CHANGES[change](log)
+
+
+@pytest.mark.parametrize("subject", ["segments", "leader epochs"])
+def test_disorder_in_the_middle_of_a_log_is_asserted(bench, subject):
+    for epoch in range(4):
+        bench.log.roll()
+        bench.append(epoch=epoch)
+    items = bench.log.segments if subject == "segments" else bench.log.epochs.entries
+    items[1], items[2] = items[2], items[1]
+    with pytest.raises(AssertionError, match=f"the {subject} of .* are out of order"):
+        invariants.check(bench.log)

@@ -89,3 +89,22 @@ def test_the_file() -> None:
 def test_a_malformed_file(text: bytes) -> None:
     with pytest.raises(MalformedCheckpoint):
         decode(text)
+
+
+def test_disorder_after_the_first_entries_is_malformed() -> None:
+    with pytest.raises(MalformedCheckpoint, match="ascending order"):
+        decode(encode([(1, 0), (3, 20), (2, 10)]))
+
+
+def test_every_modification_outdates_the_checkpoint() -> None:
+    epochs = history((1, 0), (2, 10), (3, 20))
+    for modify in (
+        lambda: epochs.assign(4, 30),
+        lambda: epochs.truncate_from_end(30),
+        lambda: epochs.truncate_from_start(5),
+        lambda: epochs.truncate_from_start(10),
+        epochs.clear,
+    ):
+        before = epochs.changes
+        modify()
+        assert epochs.changes > before

@@ -9,6 +9,7 @@ from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.storage.log import max_timestamps, retention
+from blumfeld.storage.log.log_config import LogConfig
 from tests.storage.builders import NOW, look_up
 from tests.storage.manager_harness import ID_A, LogManagerHarness
 
@@ -103,3 +104,9 @@ def test_upgrade_rebuilds_the_time_indexes_of_later_logs_and_segments(office, mo
         office.manager.close(1)
     office.disk.remove(f"{office.roots[0]}/{max_timestamps.MARKER}")
     assert [log.segments[1].max_timestamp for log in office.open().logs()] == [NOW + 10, NOW + 11]
+
+
+def test_undecodable_batch_without_a_max_timestamp_has_its_base_timestamp():
+    data = timed(NOW, NOW + 20, header=-1, codec=Codec.GZIP)
+    data[-20:] = bytes(20)
+    assert max_timestamps.of_batch(RecordBatch(data), LogConfig()) == NOW

@@ -132,3 +132,12 @@ async def test_only_that_partition_of_a_single_broker_is_offline(world, fix):
         await Leaders(client).elect("orders", 0, UNCLEAN)
         await client.close()
     assert [record.value for record in await world.consume("orders")] == keys
+
+
+def test_no_segment_is_called_redundant_if_only_one_of_two_overlaps_is_complete(harness):
+    log, _ = write(harness, (2, 4, 6, 9))
+    other_replica, _ = write(harness, (4, 7, 9), "other")
+    harness.manager.close(1)
+    for name in (f"{0:020}.log", f"{4:020}.log"):
+        harness.disk.write_file_atomically(f"{log.directory}/{name}", files(other_replica)[name])
+    assert harness.open().damaged.damage_of("t", 0).redundant == []

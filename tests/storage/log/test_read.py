@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator
+from unittest.mock import patch
 
 import pytest
 
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Buffer
 from blumfeld.env.faulty_disk import FaultyDisk, FaultyFile
+from blumfeld.env.memory_disk import MemoryDisk, MemoryFile
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.log.results import ReadResult
@@ -337,3 +339,14 @@ def test_truncation_removes_an_indexed_batch_with_a_corrupt_base_offset(bench: L
     bench.overwrite(f"{0:020}.log", 20_000, (20 + 2**40).to_bytes(8, "big"))
     bench.log.truncate_to(20)
     assert bench.read_all() == list(range(20))
+
+
+@pytest.mark.parametrize("index_interval_bytes", [4096, 1 << 20])
+def test_small_reads_never_load_the_rest_of_a_large_segment(clock: ManualClock, index_interval_bytes: int) -> None:
+    bench = LogHarness(MemoryDisk(), clock, "/data").configure(index_interval_bytes=index_interval_bytes)
+    bench.fill(100)
+    with patch.object(MemoryFile, "read_cached", autospec=True, side_effect=MemoryFile.read_cached) as read_cached:
+        for offset in (30, 32):  # The second read starts at a cached position.
+            assert bench.read(offset, 2500).next_offset == offset + 2
+        assert bench.read(0, 80_000, in_file=True, upper=3).next_offset == 3
+    assert max(call.args[2] for call in read_cached.call_args_list) < 16_000

@@ -344,3 +344,31 @@ def test_recovered_segment_gets_the_same_indexes_as_a_rolled_one(bench: LogHarne
     written = [bench.bytes_of(name) for name in names]
     bench.open(recovery_point=0)
     assert [bench.bytes_of(name) for name in names] == written
+
+
+@pytest.mark.parametrize("checkpoint", ["recovery_point", "high_watermark"])
+def test_either_checkpoint_shows_that_a_cleanly_closed_log_ends_early(bench: LogHarness, checkpoint: str) -> None:
+    bench.fill(2)
+    bench.log.roll()
+    bench.fill(2)
+    bench.log.close()
+    with pytest.raises(CorruptLog, match="ends at offset 4, but ended at offset 5"):
+        bench.open(clean=True, **{checkpoint: 5})
+
+
+def test_recovery_keeps_the_start_of_each_epoch_whose_first_batches_were_compacted_away(bench: LogHarness) -> None:
+    epochs = [(1, 0), (2, 10), (3, 20)]
+    for epoch, start in epochs:
+        bench.log.assign_epoch(epoch, start)
+        bench.follow(batch(base_offset=start + 5, leader_epoch=epoch))
+    bench.log.flush()
+    assert bench.reopen().epochs.entries == epochs
+
+
+def test_checkpoint_stays_in_the_first_recovered_segment_until_its_indexes_are_flushed(bench: LogHarness) -> None:
+    bench.configure(segment_bytes=3000)
+    bench.fill(10)
+    log = bench.reopen(recovery_point=5)
+    assert log.checkpoint_point == 4
+    log.flush()
+    assert log.checkpoint_point == 9

@@ -387,3 +387,30 @@ def test_two_new_segments_replace_the_old_ones_together_or_not_at_all(clock: Man
     assert not [name for name in bench.names() if name.endswith((".cleaned", ".swap"))]
     bench.reopen(recovery_point=10)
     assert bench.read_all() == after
+
+
+def test_truncation_finishes_every_pending_replacement(segmented: LogHarness) -> None:
+    log = segmented.log
+    for old in log.segments[:2]:
+        removal.adopt_replacement(log, [rewrite(log, [old], {2, 5})], [old])
+    log.truncate_to(7)
+    segmented.reopen()
+    assert segmented.read_all() == [2, 5, 6]
+
+
+def test_swap_between_two_cleaned_files_is_rolled_back(segmented: LogHarness) -> None:
+    log = segmented.log
+    new = [rewrite(log, [segment], {2, 5, 8}) for segment in log.segments[:3]]
+    new[1].rename(CLEANED, ".swap")
+    segmented.reopen()
+    assert segmented.read_all() == list(range(10))
+
+
+def test_replacement_in_a_deleted_log_closes_all_old_segments(segmented: LogHarness) -> None:
+    log = segmented.log
+    old = log.segments[:2]
+    new = [rewrite(log, [segment], {2, 5}) for segment in reversed(old)]
+    removal.adopt_replacement(log, new, old)
+    log.deleted = True
+    removal.finish_replacement(log, new, old)
+    assert [segment.data.file for segment in old] == [None, None]

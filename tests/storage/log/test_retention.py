@@ -106,3 +106,10 @@ def _with(history: History, **changes: Any) -> Any:
     from dataclasses import replace
 
     return replace(history.config, **changes)
+
+
+def test_expiry_reports_the_size_of_all_removed_segments() -> None:
+    history, expiries = history_of(4, retention_bytes=1), []
+    size = history.log.size - history.log.active.size
+    assert retention.apply(history.log, history.clock.time_ms(), on_expiry=expiries.append) == 3
+    assert [expiry.size_bytes for expiry in expiries] == [size]

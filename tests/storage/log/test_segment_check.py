@@ -163,3 +163,13 @@ def test_late_check_ignores_a_file_that_the_broker_has_deleted(harness, deleted)
     segment.close_handles()
     Path(segment.data.path).unlink(missing_ok=True)  # The broker removes the renamed file later.
     segment_check.check(log, segment)  # Raises if it reports the file.
+
+
+def test_flush_checks_every_unflushed_segment(harness):
+    harness.executor = ManualExecutor()
+    log = filled(harness)
+    log.roll()
+    fill(log, clock=harness.clock)
+    os.truncate(log.active.data.path, 0)
+    with pytest.raises(OSError, match="Another program has changed"):
+        log.flush()
