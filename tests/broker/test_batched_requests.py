@@ -266,6 +266,38 @@ async def test_disabled_group_type_is_reported_for_every_group(key):
     assert {group.group_id: group.error_code for group in response.groups} == dict.fromkeys("ab", E.UNSUPPORTED_VERSION)
 
 
+@pytest.mark.parametrize(
+    ("key", "results_field", "name_field", "visible"),
+    [
+        (A.LIST_GROUPS, "groups", "group_id", {"simple-a", "simple-b", "share-a", "consumer-b"}),
+        (A.LIST_TRANSACTIONS, "transaction_states", "transactional_id", {"a", "b"}),
+        (A.DESCRIBE_TOPIC_PARTITIONS, "topics", "name", {"a", "b"}),
+    ],
+)
+def test_listing_omits_only_the_secret_resources(broker, key, results_field, name_field, visible):
+    response = broker.run(broker.require(key, {}, user=LIMITED))
+    names = {getattr(result, name_field) for result in getattr(response, results_field)}
+    assert names >= visible
+    assert names.isdisjoint({"secret", "top-secret"})
+
+
+def test_offsets_of_all_topics_omit_only_the_secret_ones(broker):
+    fields = {"groups": each("group_id", ("simple-a", "simple-b"), topics=None)}
+    groups = broker.run(broker.require(A.OFFSET_FETCH, fields, version=9, user=LIMITED)).groups
+    offsets = [{t.name: [p.committed_offset for p in t.partitions] for t in group.topics} for group in groups]
+    assert offsets == [{"a": [10, 11], "b": [10, 11]}, {"a": [30, 31], "b": [30, 31]}]
+
+    fields = {"groups": each("group_id", ("share-secret", "share-b"), topics=None)}
+    groups = broker.run(broker.require(A.DESCRIBE_SHARE_GROUP_OFFSETS, fields, user=LIMITED)).groups
+    assert [{topic.topic_name for topic in group.topics} for group in groups] == [{"a"}, {"a", "b"}]
+
+
+def test_denied_and_allowed_items_keep_the_order_of_the_request(broker):
+    names = ["a", "secret", "missing", "top-secret", "b"]
+    response = broker.run(broker.send(A.LIST_OFFSETS, {"topics": each("name", names)}, user=LIMITED))
+    assert [topic.name for topic in response.topics] == names
+
+
 def test_transaction_is_described_with_all_topics_that_are_not_secret(broker):
     response = broker.run(broker.require(A.DESCRIBE_TRANSACTIONS, {"transactional_ids": ["a"]}, user=LIMITED))
     topics = {topic.topic: sorted(topic.partitions) for topic in response.transaction_states[0].topics}

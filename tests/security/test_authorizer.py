@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import permutations
 from typing import Any
 
 import pytest
 
 from blumfeld.protocol.messages.metadata_log import AccessControlEntryRecord
-from blumfeld.security.acls import AclFilter, Operation, PatternType, Permission, ResourceType
-from blumfeld.security.authorizer import Authorizer, Permissions
+from blumfeld.security.acls import AclBinding, AclFilter, Operation, PatternType, Permission, ResourceType
+from blumfeld.security.authorizer import AclIndex, Authorizer, Permissions
 from blumfeld.security.principal import ANONYMOUS, Principal
 
 ALICE = Principal("User", "alice")
@@ -62,6 +63,8 @@ def may(access: Permissions | None, operation: str, kind: str, name: str) -> boo
         (["allow alice read topic *", "deny alice read topic * @10.0.0.1"], "", "read topic a"),
         (["allow alice read topic a*", "allow alice write topic ab*", "deny alice read topic abc*"],
          "read topic ab, write topic abc", "write topic a, read topic abcd"),
+        (["allow alice write topic payments*", "allow alice read topic p*"],
+         "read topic pay, read topic payments, write topic payments", "write topic pay"),
     ],
 )  # fmt: skip
 def test_acls_allow_and_deny_operations(acls: list[str], allowed: str, refused: str) -> None:
@@ -104,12 +107,41 @@ def test_allow_everyone_applies_only_to_resources_without_acls() -> None:
         (["allow alice write topic a", "deny alice write topic *"], False),
         (["allow alice write topic *", "deny alice write topic hard*"], True),
         (["allow alice write group a"], False),
+        (["allow alice write topic abc", "allow alice read topic a*", "deny alice write topic ab*"], False),
+        (["deny alice write topic a", "allow alice read topic b", "allow alice write topic c"], True),
+        (["deny alice write topic a*", "allow alice write topic b*"], True),
     ],
 )
 def test_authorization_by_resource_type(acls: list[str], anywhere: bool) -> None:
     access = authorizer(*acls).permissions_for(ALICE, CLIENT_HOST)
     assert access is not None
     assert access.rules.allows_any(Operation.WRITE, ResourceType.TOPIC) is anywhere
+    for order in permutations(map(acl, acls)):
+        assert AclIndex(order).allows_any(Operation.WRITE, ResourceType.TOPIC) is anywhere
+
+
+@pytest.mark.parametrize(
+    ("denied", "everywhere"), [("write topic b", True), ("read topic b", False), ("all topic b*", False)]
+)
+def test_one_denial_among_other_acls_limits_a_wildcard(denied: str, everywhere: bool) -> None:
+    acls = ["allow alice read topic *", "allow alice read topic a", "deny alice write topic a*", f"deny alice {denied}"]
+    for order in permutations(map(acl, acls)):
+        assert AclIndex(order).allows_all(Operation.READ, ResourceType.TOPIC) is everywhere
+
+
+def test_update_removes_every_deleted_acl_and_keeps_the_others() -> None:
+    guard = authorizer(*(f"allow alice read topic {name}" for name in "abc"))
+    kept = acl("allow alice read topic b")
+    guard.update_acls({kept.id: kept})
+    assert [name for name in "abc" if may(guard.permissions_for(ALICE, CLIENT_HOST), "read", "topic", name)] == ["b"]
+
+
+@pytest.mark.parametrize("position", [1, 2, 3, 5], ids=["permission", "operation", "resource type", "pattern type"])
+def test_any_is_not_a_valid_value_of_an_acl(position: int) -> None:
+    fields = ["User:alice", "allow", "read", "topic", "a", "literal", "*"]
+    fields[position] = "any"
+    with pytest.raises(ValueError, match="not allowed in an ACL"):
+        AclBinding.from_display_fields(fields)
 
 
 def test_authorized_operations_reflect_the_acls() -> None:

@@ -13,6 +13,7 @@ from typing import Any, cast
 import pytest
 
 from blumfeld.broker.api.fetch import fetch, read_cold
+from blumfeld.broker.api.produce import produce
 from blumfeld.broker.fetch.fetch_session_cache import FetchSessionCache
 from blumfeld.cluster.replica.partition import Partition
 from blumfeld.cluster.replica.replica_selector import select_replica_in_rack
@@ -27,7 +28,9 @@ from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
 from blumfeld.protocol.records import end_transaction_batch, read_records
 from blumfeld.storage.log.results import ReadResult
 from blumfeld.storage.segment.txn_index import TransactionIndex
+from tests.broker.api import produce_requests
 from tests.cluster.fake_cluster import FakeCluster, batch, context
+from tests.helpers.simulated_broker import simulated_broker
 from tests.helpers.waiting import until
 
 _PartitionRequest = FetchRequest.Topic.Partition
@@ -330,6 +333,15 @@ async def test_a_fetch_waits_for_records(world: FakeCluster) -> None:
     assert len(purgatory) == 0
 
 
+async def test_one_produce_request_completes_the_fetches_of_all_its_partitions(world: FakeCluster) -> None:
+    purgatory = world[1].with_purgatory()
+    world.create_topic([1], partitions=2)
+    fetches = [call_fetch(world, request((index, 0), max_wait_ms=1000)) for index in (0, 1)]
+    produce(world[1].broker, context(ApiKey.PRODUCE, 12), produce_requests.request((0, batch("a")), (1, batch("b"))))
+    assert len(purgatory) == 0
+    assert [values(*await waited(each)) for each in fetches] == [["a"], ["b"]]
+
+
 async def test_fetch_waits_for_the_high_watermark_not_the_append(world: FakeCluster) -> None:
     world[1].with_purgatory()
     world.create_topic([1, 2])
@@ -573,6 +585,28 @@ def test_read_committed_stops_at_the_lso_and_lists_aborted_transactions(world: F
     assert data.last_stable_offset == 4
     assert data.aborted_transactions is not None
     assert [(a.producer_id, a.first_offset) for a in data.aborted_transactions] == [(5, 1)]
+
+
+def test_read_committed_lists_the_aborted_transactions_of_every_producer() -> None:
+    async def check():
+        await broker.create_topics("t")
+        for producer_id in (7, 8, 9):
+            records = batch("a", producer_id=producer_id, producer_epoch=0, base_sequence=0, transactional=True)
+            topic_data = [{"name": "t", "partition_data": [{"index": 0, "records": records}]}]
+            fields = {"transactional_id": f"app-{producer_id}", "acks": 1, "topic_data": topic_data}
+            await broker.require(ApiKey.PRODUCE, fields, version=11)
+        topics = [{"name": "t", "partition_indexes": [0]}]
+        committed = {9: False, 8: True, 7: False}
+        markers = [
+            {"producer_id": p, "transaction_result": result, "topics": topics} for p, result in committed.items()
+        ]
+        await broker.require(ApiKey.WRITE_TXN_MARKERS, {"markers": markers})
+        topics = [{"topic_id": "t", "partitions": [{"partition": 0, "partition_max_bytes": 1 << 20}]}]
+        [data] = parts(await broker.require(ApiKey.FETCH, {"isolation_level": 1, "topics": topics}))
+        assert {aborted.producer_id: aborted.first_offset for aborted in data.aborted_transactions} == {7: 0, 9: 2}
+
+    with simulated_broker({"transaction.partition.verification.enable": "false"}) as broker:
+        broker.run(check())
 
 
 async def test_uncached_transaction_index_is_read_in_a_thread(world: FakeCluster) -> None:

@@ -282,3 +282,9 @@ async def test_large_response_matches_individual_responses(admin: Admin) -> None
         admin.with_topic(name, 1, 1)
     response = await admin.call(metadata, named(*names))
     assert response.topics == [(await admin.call(metadata, named(name))).topics[0] for name in names]
+
+
+async def test_all_missing_topics_with_valid_names_are_created(admin: Admin) -> None:
+    admin.with_topic("old", 1, 1)
+    response = await admin.call(metadata, named("old", "not valid", "a", "b"))
+    assert [topic.name for topic in response.topics if topic.partitions] == ["old", "a", "b"]

@@ -10,6 +10,7 @@ from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchRequest
 from tests.cluster.fake_cluster import FakeCluster
+from tests.helpers.simulated_broker import build_struct
 
 NAMES_VERSION = 12
 IDS_VERSION = 17
@@ -305,3 +306,13 @@ def test_all_partitions_are_read_again_after_a_response_that_was_not_sent(world:
     session.ready.clear()
     session.resend_all()
     assert [entry.index for entry in reader.fetch().entries] == [0, 2]
+
+
+def test_session_adds_and_forgets_the_partitions_of_several_topics(world: FakeCluster) -> None:
+    session = Reader(world, FetchSessionCache()).fetch(0, version=NAMES_VERSION).session
+    partitions = [{"partition": index} for index in range(3)]
+    added = {"topics": [{"topic": name, "partitions": partitions} for name in "tu"]}
+    forgotten = {"forgotten_topics_data": [{"topic": name, "partitions": [9, 0, 2]} for name in "tu"]}
+    for fields in (added, forgotten):
+        session.update(build_struct(FetchRequest, fields, NAMES_VERSION), world[1].replicas)
+    assert list(session.entries) == [("t", 1), ("u", 1)]

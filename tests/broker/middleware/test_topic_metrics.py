@@ -40,6 +40,16 @@ def test_topic_is_counted_by_name_and_by_id() -> None:
     assert (counts.bytes_in, counts.bytes_out, counts.fetches, counts.failed_fetches) == (100, 120, 2, 1)
 
 
+def test_total_keeps_the_counts_of_every_deleted_topic() -> None:
+    harness = MeterHarness("kept", "a", "b")
+    for name, size in (("kept", 1), ("a", 20), ("b", 300)):
+        harness.meter.appended(name, size, THREE)
+    harness.topics = image("kept")
+    topics, others = harness.meter.by_topic()
+    assert {name: counts.bytes_in for name, counts in topics} == {"kept": 1}
+    assert others.bytes_in == 320
+
+
 def test_deleted_and_unknown_topics_count_in_the_total_in_bounded_memory() -> None:
     harness = MeterHarness("orders")
     harness.meter.appended("orders", 50, THREE)

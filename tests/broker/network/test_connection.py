@@ -102,6 +102,16 @@ async def test_disconnect_cancels_waiting_requests(scene: ListenerHarness) -> No
     await until(lambda: scene.waiting[0].cancelled())
 
 
+async def test_disconnect_cancels_all_pipelined_requests(scene: ListenerHarness, monkeypatch) -> None:
+    monkeypatch.setattr("blumfeld.broker.network.connection.CLOSE_GRACE_S", 0.0)
+    _, writer = await scene.connect()
+    writer.write(produce(1) + produce(2))
+    await until(lambda: len(scene.waiting) == 2)
+    writer.close()
+    await until(lambda: scene.listener.connections == 0)
+    assert [future.cancelled() for future in scene.waiting] == [True, True]
+
+
 class BusyLoop:
     """A fake scheduler that queues every connection until the test runs it."""
 
@@ -260,6 +270,7 @@ async def test_reading_pauses_while_the_client_does_not_read_responses(scene: Li
 
 
 async def test_stop_waits_for_pending_responses(scene: ListenerHarness) -> None:
+    idle, _ = await scene.connect()
     reader, writer = await scene.connect()
     writer.write(heartbeat(9))
     await until(lambda: len(scene.waiting) == 1)
@@ -269,10 +280,12 @@ async def test_stop_waits_for_pending_responses(scene: ListenerHarness) -> None:
     await stopping
     assert await correlation_ids(reader, 1) == [9]
     assert await is_closed(reader)
+    assert await is_closed(idle)
 
 
 async def test_held_listener_queues_requests_until_it_serves(scene: ListenerHarness) -> None:
     scene.listener.hold()
+    await scene.connect()
     reader, writer = await scene.connect()
     writer.write(list_groups(1) + list_groups(2))
     await asyncio.sleep(0.05)

@@ -199,3 +199,17 @@ async def test_later_requests_wait_for_a_pending_verification() -> None:
         assert await correlation_ids(reader, 2) == [1, 2]
     finally:
         await scene.close()
+
+
+async def test_partitions_of_all_topics_are_verified_even_after_an_unknown_one() -> None:
+    producer = Producer()
+    producer.world.create_topic([1], partitions=2, name="u")
+    producer.coordinator.errors[1] = ErrorCode.INVALID_TXN_STATE
+    records = bytes(batch("a", producer_id=7, producer_epoch=0, base_sequence=0, transactional=True))
+    data = [ProduceRequest.Topic.Partition(index=index, records=records) for index in (9, 0, 1)]
+    topics = [ProduceRequest.Topic(name=name, partition_data=data) for name in "tu"]
+    request = ProduceRequest(transactional_id="app", acks=1, topic_data=topics)
+    response = await produce(producer.world[1].broker, context(ApiKey.PRODUCE, 12), request)
+    assert producer.coordinator.requests == [("app", 7, 0, [("t", 0), ("t", 1), ("u", 0), ("u", 1)], True)]
+    errors = [[result.error_code for result in topic.partition_responses] for topic in response.responses]
+    assert errors == [[ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.NONE, ErrorCode.INVALID_TXN_STATE]] * 2

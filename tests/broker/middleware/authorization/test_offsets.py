@@ -23,6 +23,8 @@ Result = DescribeShareGroupOffsetsResponse.Group
 
 def handler(broker: Any, context: Any, request: DescribeShareGroupOffsetsRequest) -> Any:
     def describe(group: Group) -> Result:
+        if group.group_id == "moved":
+            return Result(group_id=group.group_id, topics=[], error_code=ErrorCode.NOT_COORDINATOR)
         names = ["public", "private"] if group.topics is None else [topic.topic_name for topic in group.topics]
         topics = [Result.Topic(topic_name=name, topic_id=bytes(16), partitions=[]) for name in names]
         return Result(group_id=group.group_id, topics=topics, error_code=ErrorCode.NONE)
@@ -34,11 +36,12 @@ def handler(broker: Any, context: Any, request: DescribeShareGroupOffsetsRequest
 def test_each_entry_of_a_repeated_share_group_is_filtered_separately(step: int) -> None:
     acls: list[Any] = [
         AclBinding.from_display_fields(["User:alice", "allow", "describe", kind, name, "literal", "*"])
-        for kind, name in (("group", "workers"), ("topic", "public"))
+        for kind, name in (("group", "workers"), ("group", "moved"), ("topic", "public"))
     ]
     permissions = Permissions(AclIndex(acls), Principal("User", "alice"), "127.0.0.1", lambda _: None)
     groups = [
         Group(group_id="workers", topics=None),
+        Group(group_id="moved", topics=None),
         Group(group_id="other", topics=None),
         Group(group_id="workers", topics=[Group.Topic(topic_name="denied", partitions=[0])]),
     ]
@@ -46,8 +49,9 @@ def test_each_entry_of_a_repeated_share_group_is_filtered_separately(step: int) 
 
     response = describe_share_group_offsets(AuthorizedRequest(permissions, None, None, request, handler))
 
-    all_topics, other, named = response.groups[::step]
+    all_topics, moved, other, named = response.groups[::step]
     assert [topic.topic_name for topic in all_topics.topics] == ["public"]
+    assert moved.error_code == ErrorCode.NOT_COORDINATOR
     assert other.error_code == ErrorCode.GROUP_AUTHORIZATION_FAILED
     assert [(topic.topic_name, topic.partitions[0].error_code) for topic in named.topics] == [
         ("denied", ErrorCode.TOPIC_AUTHORIZATION_FAILED)
