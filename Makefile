@@ -167,8 +167,8 @@ bench-cluster: venv  ## benchmark three brokers beside Apache Kafka: start-up, t
 DEPTH ?= 2
 
 coverage: TEST_WORKERS = $(WORKERS)
-coverage: venv  ## report the branch coverage of the quick tests by package (ARGS=tests/storage DEPTH=1)
-	@$(TIER) quick -q --cov=blumfeld --cov-branch --cov-report=json:build/coverage.json $(ARGS)
+coverage: venv  ## report the branch coverage of the quick tests by package, and the loops that never run with two items (ARGS=tests/storage DEPTH=1)
+	@$(TIER) quick -q -p tests.plugins.loop_coverage --cov=blumfeld --cov-branch --cov-report=json:build/coverage.json $(ARGS)
 	@$(BIN)/python -m tests.branch_coverage build/coverage.json --depth $(DEPTH)
 
 mutants: venv  ## measure which share of random changes to the source fails a test; needs Linux (SEED=7 COUNT=50, or SINCE=<commit> MINUTES=60)
