@@ -31,3 +31,10 @@ def test_flags_apply_only_inside_their_group():
 def test_a_wide_class_can_be_repeated():
     automaton = Automaton("(?i)[\0-\U0010ffff]{600}")
     assert (automaton.matches("a" * 600), automaton.matches("a" * 599)) == (True, False)
+
+
+@pytest.mark.parametrize("pattern", ["^a$|b|^cb$", "^(^a$)$", "(^a|b)c?", "(a$|b)", "(a|c*)b", "(ab|c){2,3}"])
+def test_anchors_and_alternatives_agree_with_re2(pattern):
+    ours, theirs = Automaton(pattern), re2.compile(pattern)
+    for text in ("", "a", "b", "c", "ab", "bc", "cb", "abc", "ccab", "cccc"):
+        assert ours.matches(text) == (theirs.fullmatch(text) is not None), text

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from blumfeld.broker.share.acquisition import AcquireRequest, LogBatches, acquire
 from blumfeld.broker.share.delivery_state import ACCEPT, RELEASE
 from blumfeld.broker.share.in_flight_records import RecordState
 from blumfeld.coordinator.share.batches import StateBatch
@@ -134,3 +135,18 @@ def test_full_window_redelivers_up_to_the_record_limit_and_adds_no_record() -> N
     partition.write()
     assert partition.fetch(most=1, strict=True) == [(0, 0, 2)]
     assert partition.fetch() == [(1, 2, 2)]
+
+
+def test_aborted_batch_is_archived_beyond_the_record_limit() -> None:
+    partition = SharePartitionHarness((0, 3), aborted=[(0, 3)])
+    assert partition.fetch(most=1, strict=True) == []
+    assert partition.deliveries.start == 4
+
+
+def test_released_records_before_the_offset_of_a_read_stay_available() -> None:
+    partition = SharePartitionHarness((0, 1))
+    fail_delivery(partition)
+    read_after_a_gap = LogBatches(2, [(4, 5)])
+    acquired = acquire(partition.deliveries, read_after_a_gap, AcquireRequest("bob", 9, 9), partition.limits, 0)
+    assert [(part.first, part.last) for part in acquired] == [(4, 5)]
+    assert partition.fetch() == [(0, 1, 2)]

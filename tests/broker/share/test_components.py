@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 
+from blumfeld.broker.api import share_fetch
 from blumfeld.config.dead_letters import COPY_RECORDS, TOPIC_ENABLE
 from blumfeld.config.group_options import DEAD_LETTER_TOPIC
+from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.records import Record, build_batch
 from tests.helpers.simulated_broker import simulated_broker
@@ -47,3 +49,37 @@ def test_a_rejected_record_reaches_a_queue_on_the_same_broker():
     with simulated_broker({}) as broker:
         queued = broker.run(reject_one())
     assert (queued.count(b"poison"), queued.count(b"fine")) == (1, 0)
+
+
+def test_sliced_fetch_waits_until_any_of_its_partitions_has_a_record(monkeypatch):
+    async def fetch_late_record():
+        names = ("idle", "orders")
+        await broker.create_topics(*names)
+        start = [{"topic_name": name, "partitions": [{"partition_index": 0, "start_offset": 0}]} for name in names]
+        await broker.require(ApiKey.ALTER_SHARE_GROUP_OFFSETS, {"group_id": "shop", "topics": start})
+        topics = [{"topic_id": name, "partitions": [{"partition_index": 0}]} for name in names]
+        limits = {"max_records": 2, "batch_size": 2, "max_wait_ms": 5_000, "min_bytes": 1}
+        request = {"group_id": "shop", "member_id": "m", "topics": topics, **limits}
+        fetch = asyncio.create_task(broker.require(ApiKey.SHARE_FETCH, request))
+        await asyncio.sleep(1)
+        data = [{"topic_id": "orders", "partition_data": [{"index": 0, "records": records}]}]
+        await broker.require(ApiKey.PRODUCE, {"acks": -1, "topic_data": data})
+        return await asyncio.wait_for(fetch, 1)
+
+    records = build_batch([Record(0, 0, None, b"late")])
+    monkeypatch.setattr(share_fetch, "MAX_INLINE_PARTITIONS", 1)
+    with simulated_broker({}) as broker:
+        response = broker.run(fetch_late_record())
+    assert b"late" in b"".join(topic.partitions[0].records or b"" for topic in response.responses)
+
+
+def test_stop_reaches_the_share_partitions_and_the_share_coordinator():
+    async def stop():
+        manager, runtime = broker.components.share_partitions, broker.components.shares.coordinator.runtime
+        assert runtime.led_partitions == [0]
+        await broker.components.shares.stop()
+        assert manager.open("shop", b"t" * 16, 0) is ErrorCode.NOT_LEADER_OR_FOLLOWER
+        assert runtime.led_partitions == []
+
+    with simulated_broker({}) as broker:
+        broker.run(stop())

@@ -15,6 +15,7 @@ from blumfeld.broker.share import dead_letter_queue
 from blumfeld.broker.share.dead_letter_queue import RETRY_TIMEOUT_S, DeadLetterQueues
 from blumfeld.broker.share.delivery_state import DeadLetters
 from blumfeld.broker.share.share_partition_manager import SharePartitionManager
+from blumfeld.cluster.replica.partition import Partition
 from blumfeld.config.dead_letters import AUTO_CREATE, COPY_RECORDS, TOPIC_ENABLE
 from blumfeld.config.group_options import DEAD_LETTER_TOPIC
 from blumfeld.config.kafka_config import Config, Layer
@@ -94,9 +95,29 @@ async def test_write_is_not_retried_if_the_topic_does_not_accept_dead_letters(wr
     assert "does not accept dead letters" in caplog.text
 
 
+async def test_metrics_add_up_over_the_writes_of_a_group(writer) -> None:
+    for error in (ErrorCode.NONE, ErrorCode.TOPIC_AUTHORIZATION_FAILED) * 2:
+        writer.error = error
+        await writer.reject("a", "b", "c")
+    assert writer.queues.counts["g"] == dead_letter_queue.Counts(records=6, produces=4, failures=2)
+
+
+async def test_read_of_the_originals_is_repeated_at_once_if_their_segment_has_changed(writer, monkeypatch) -> None:
+    def read_replaced_segment(*arguments, **options):
+        monkeypatch.setattr(Partition, "read_as_consumer", read)
+        return SimpleNamespace(blocking_read=lambda: SimpleNamespace(records=b"", error=ErrorCode.NONE))
+
+    read = Partition.read_as_consumer
+    monkeypatch.setattr(Partition, "read_as_consumer", read_replaced_segment)
+    await writer.reject("bad")
+    assert writer.values == [b"bad"]
+    assert not writer.waits
+
+
 async def test_write_creates_a_missing_queue_and_waits_for_its_metadata(writer) -> None:
     async def create(request, timeout_ms):
         [topic] = request.topics
+        assert {config.name for config in topic.configs} == {TOPIC_ENABLE, "message.timestamp.type"}
         world.create_topic([2], name=topic.name)
         for config in topic.configs:
             world.commit(ConfigRecord(resource_type=2, resource_name=topic.name, name=config.name, value=config.value))
@@ -172,6 +193,13 @@ async def test_compacted_queue_refuses_only_the_records_without_a_key(writer, qu
     assert written == [record.value for record in records if record.key]
     assert (writer.queues.counts["g"].records, writer.queues.counts["g"].failures) == (keys.count("k"), 1)
     assert f"archives {keys.count('-')} record(s)" in caplog.text
+
+
+async def test_each_write_with_refused_records_counts_as_a_failure(writer, queue) -> None:
+    queue.log.config = replace(queue.log.config, cleanup_policy=("compact",))
+    for value in ("has no key", "nor has this"):
+        await writer.reject(value)
+    assert writer.queues.counts["g"].failures == 2
 
 
 async def test_acls_apply_if_the_broker_leads_the_queue_itself(writer, caplog) -> None:

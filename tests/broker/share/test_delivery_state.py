@@ -98,6 +98,7 @@ def test_lock_can_be_renewed_if_enabled() -> None:
     partition.fetch()
     partition.advance_ms(LOCK_MS - 1)
     assert partition.acknowledge(0, 1, RENEW) is NONE
+    assert not partition.deliveries.has_changes, "a renewal is not persisted"
     partition.advance_ms(LOCK_MS - 1)
     assert partition.fetch("bob") == []
     forbidding = SharePartitionHarness((0, 1), may_renew=False)
@@ -260,3 +261,9 @@ def test_all_released_records_that_compaction_has_removed_are_archived() -> None
     assert partition.acknowledge(2, 3, ACCEPT, member="bob") is NONE
     partition.write()
     assert partition.deliveries.start == 6
+
+
+def test_write_counts_the_completed_records_of_all_ranges() -> None:
+    partition = held_by("bob", "ada", "ada")
+    partition.acknowledge(2, 5, ACCEPT, RELEASE, REJECT, REJECT)
+    assert partition.deliveries.take_change().complete_count == 3

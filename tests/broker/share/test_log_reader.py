@@ -15,3 +15,8 @@ def test_each_aborted_transaction_hides_only_its_own_producers_batches_in_its_ra
     found = batches_in(log, 0, 99, aborted).found
     assert found.batches == [(offset, offset) for offset in producers]
     assert found.aborted == [(0, 0), (40, 40)]
+
+
+def test_response_has_only_the_batches_with_acquired_records():
+    log = [build_batch([Record(offset, 0, None, b"v")], base_offset=offset) for offset in range(6)]
+    assert batches_in(b"".join(log), 0, 99, []).with_records(2, 3) == log[2] + log[3]

@@ -23,7 +23,9 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
 from blumfeld.protocol.messages.share_fetch import ShareFetchRequest
+from blumfeld.protocol.records import Record, build_batch
 from tests.cluster.fake_cluster import FakeCluster, context
+from tests.helpers.waiting import until
 
 ADA = MemberKey("g", "ada")
 
@@ -33,12 +35,19 @@ class FakeShareCoordinator:
 
     def __init__(self) -> None:
         self.pending: list[tuple[Any, asyncio.Future[Any]]] = []
+        self.start_offset = 0
         self.stored_batches: list[Any] = []
         self.changes: list[Any] = []
 
     def read(self, key: Any, leader_epoch: int) -> asyncio.Future[ReadResult]:
         return self._enqueue(
-            ReadResult(partition=0, error_code=0, state_epoch=1, start_offset=0, state_batches=self.stored_batches),
+            ReadResult(
+                partition=0,
+                error_code=0,
+                state_epoch=1,
+                start_offset=self.start_offset,
+                state_batches=self.stored_batches,
+            ),
         )
 
     def write(self, key: Any, change: Any) -> asyncio.Future[WriteResult]:
@@ -226,6 +235,20 @@ async def test_all_stored_batches_are_loaded(leader) -> None:
         ReadResult.StateBatch(first_offset=2, last_offset=3, delivery_state=RecordState.ARCHIVED, delivery_count=1),
     ]
     assert leader.acquire(await leader.open(), "ada", 0, 5) == [(0, 1, 2), (4, 5, 1)]
+
+
+async def test_reset_by_duration_starts_at_the_first_record_of_that_period(leader) -> None:
+    world, leader.states.start_offset = leader.world, -1
+    reset = {"name": "share.auto.offset.reset", "value": "by_duration:PT1M"}
+    world.commit(ConfigRecord(resource_type=ConfigResourceType.GROUP, resource_name="g", **reset))
+    now_ms = world.clock.time_ms()
+    for age_ms in (90_000, 30_000, 0):
+        batch = build_batch([Record(0, now_ms - age_ms, None, b"v")])
+        world[1].partition().append_as_leader(bytearray(batch), acks=1, now=0, now_ms=now_ms)
+    world.replicate()
+    await leader.open()
+    await until(lambda: leader.states.changes)
+    assert [change.start_offset for change in leader.states.changes] == [1]
 
 
 async def accept_one_by_one(leader, count):

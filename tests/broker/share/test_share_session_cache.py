@@ -54,3 +54,10 @@ def test_partitions_are_added_and_forgotten() -> None:
     update_partitions(session, [(b"t", 0), (b"t", 1)], [])
     update_partitions(session, [(b"t", 2)], [(b"t", 0), (b"t", 9)])
     assert list(session.partitions) == [(b"t", 1), (b"t", 2)]
+
+
+def test_request_adds_and_forgets_several_partitions() -> None:
+    session = ShareSession(MemberKey("g", "ada"), ("PLAINTEXT", 1))
+    update_partitions(session, added=[(b"a", 0), (b"a", 1), (b"b", 0)], forgotten=[])
+    update_partitions(session, added=[], forgotten=[(b"unknown", 0), (b"a", 0), (b"b", 0)])
+    assert list(session.partitions) == [(b"a", 1)]

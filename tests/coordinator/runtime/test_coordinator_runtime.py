@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from hypothesis import given, settings
@@ -325,9 +326,10 @@ async def test_append_errors_map_to_coordinator_errors(setup: Setup, failure: Er
     assert setup.write_error() is told
 
 
-@pytest.mark.parametrize("append_error", [ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.NONE], ids=["rejected", "timed out"])
-async def test_failed_write_fails_every_request_that_it_would_answer(setup: Setup, append_error: ErrorCode) -> None:
-    setup.lead(FakeLog(commits_at_once=False)).error = append_error
+@pytest.mark.parametrize("outcome", ["committed", "rejected", "timed out"])
+async def test_outcome_of_a_write_reaches_every_request_that_it_answers(setup: Setup, outcome: str) -> None:
+    log = setup.lead(FakeLog(commits_at_once=outcome == "committed"))
+    log.error = ErrorCode.NOT_ENOUGH_REPLICAS if outcome == "rejected" else ErrorCode.NONE
     responses: list[Completion] = []
 
     def park(_: WordMachine, ticket: Ticket) -> Decision:
@@ -337,7 +339,51 @@ async def test_failed_write_fails_every_request_that_it_would_answer(setup: Setu
     replies = [setup.submit(park) for _ in range(2)]
     setup.runtime.execute(0, lambda machine, _: Decision(machine.write("assignment").records, responses))
     setup.advance(WRITE_TIMEOUT_MS)
+    expected = ErrorCode.NONE if outcome == "committed" else ErrorCode.COORDINATOR_NOT_AVAILABLE
+    assert [reply.result().error_code for reply in replies] == [expected] * 2
+
+
+async def test_writes_of_the_same_age_time_out_together(setup: Setup) -> None:
+    setup.lead(FakeLog(commits_at_once=False))
+    replies = [setup.write("one"), setup.write("two")]
+    setup.advance(WRITE_TIMEOUT_MS)
     assert [reply.result().error_code for reply in replies] == [ErrorCode.COORDINATOR_NOT_AVAILABLE] * 2
+
+
+async def test_stop_fails_the_pending_requests_of_every_partition(setup: Setup) -> None:
+    for index in (3, 1):
+        setup.lead(FakeLog(commits_at_once=False), index)
+    assert setup.runtime.led_partitions == [1, 3]
+    replies = [setup.write("x", index=index) for index in (1, 1, 3, 3)]
+    await setup.runtime.stop()
+    assert [reply.result().error_code for reply in replies] == [ErrorCode.NOT_COORDINATOR] * 4
+
+
+async def test_loading_replays_all_batches_of_one_read(setup: Setup) -> None:
+    log = setup.lead()
+    for word in ("one", "two"):
+        setup.write(word)
+    reopened = setup.lead(log.reopened(), index=1)
+    await until(lambda: not setup.runtime.is_loading)
+    assert setup.machine(1).words == ["one", "two"]
+    assert reopened.reads == 1
+
+
+async def test_end_of_a_grace_period_expires_only_the_timers_that_are_due(setup: Setup) -> None:
+    setup.lead()
+    machine = setup.machine()
+    machine.timers.schedule(("almost due",), 1_001)
+    machine.timers.schedule(("due",), 1_000)
+    setup.clock.advance(ms=1_000)
+    with patch.object(asyncio.get_running_loop(), "call_later") as call_later:
+        setup.runtime.clock_moved(lambda _machine, _key: 3_000)
+    setup.runtime.expire()
+    assert not machine.expired
+    for delay_s, callback, *arguments in (call.args for call in call_later.call_args_list):
+        if delay_s == 3:
+            callback(*arguments)
+    setup.runtime.expire()
+    assert machine.expired == [("due",)]
 
 
 async def test_commit_timeout_fails_the_request_but_keeps_its_records(setup: Setup) -> None:

@@ -97,3 +97,13 @@ def test_queue_matches_a_dictionary_model(actions: list[tuple[str, int, int]]) -
         next_due = queue.next_due()
         assert (next_due is None) == (not model)
         assert next_due is None or next_due <= min(model.values())
+
+
+def test_cancelled_and_postponed_deadlines_do_not_hide_one_that_is_due() -> None:
+    queue = DeadlineQueue()
+    for due_ms, key in enumerate(("cancelled", "postponed", "due")):
+        queue.schedule(key, due_ms)
+    queue.cancel("cancelled")
+    queue.schedule("postponed", 100)
+    assert queue.pop(10) == "due"
+    assert queue.pop(10) is None

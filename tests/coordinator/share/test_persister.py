@@ -122,6 +122,7 @@ class Coordinators:
         if request.group_id == "unlucky":
             self.failures += 1
             raise Unreachable("the connection is lost")
+        assert len(request.topics) == 2, "one request has all topics of a group"
         results = []
         for topic in request.topics:
             keys = [ShareKey(request.group_id, topic.topic_id, each.partition) for each in topic.partitions]
@@ -143,3 +144,4 @@ async def test_each_partition_gets_the_result_of_its_coordinator_although_other_
     assert {results[key].error_code for key in lost} == {ErrorCode.COORDINATOR_NOT_AVAILABLE}
     assert [results[key].error_message for key in answered] == [key.text for key in answered]
     assert sorted(coordinators.answered) == sorted(answered), "a retry repeats only what has failed"
+    assert coordinators.failures >= persister.RETRY_TIMEOUT_S, "the failed requests are repeated until the timeout"

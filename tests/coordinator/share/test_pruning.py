@@ -99,6 +99,15 @@ def test_snapshots_are_renewed_after_the_clock_is_set_back():
     assert coordinator.start == 1
 
 
+def test_new_snapshot_of_one_partition_lets_all_older_ones_be_renewed_and_pruned():
+    renewed, new = ShareState(0, 1, created_ms=1, written_ms=2), ShareState(0, 1, created_ms=3, written_ms=3)
+    coordinator = Coordinator([records.snapshot(key(0), renewed), records.snapshot(key(1), new)])
+    coordinator.now_ms = 10**9
+    for _ in range(2):
+        coordinator.advance(ShareStateConfig().snapshot_interval_ms)
+    assert coordinator.start == 2
+
+
 SNAPSHOT = records.snapshot(key(0), ShareState(0, 1))
 SNAPSHOT_BYTES = HEADER_SIZE + len(SNAPSHOT.key_bytes) + len(SNAPSHOT.value_bytes)
 
