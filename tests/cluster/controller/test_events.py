@@ -9,8 +9,10 @@ import pytest
 
 from blumfeld.cluster.controller import events
 from blumfeld.cluster.metadata.delta import MetadataDelta
+from blumfeld.protocol.messages.metadata_log import PartitionChangeRecord, UnregisterBrokerRecord
 from blumfeld.protocol.schema import Record
 from tests.cluster.controller.outage import BLANK, COMPLETE, NEW_DISK, SHORT, Outage
+from tests.cluster.metadata.records import partition_record
 from tests.helpers.waiting import until
 
 
@@ -121,3 +123,31 @@ async def test_an_election_is_unclean_if_one_absent_replica_is_a_candidate(caplo
     cluster.elect_unclean()
     log.close()
     assert "Unclean leader election for 1 partition" in caplog.text
+
+
+async def test_every_event_of_one_change_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    cluster = Logged()
+    cluster.register(4)  # A cluster of one broker would log at the debug level.
+    log, topic_id = cluster.watch(), cluster.topic_id("orders")
+    cluster.append(
+        [
+            *(UnregisterBrokerRecord(broker_id=n, broker_epoch=cluster.epoch_of(n)) for n in (2, 3)),
+            partition_record(topic_id, 1, [1]),
+            PartitionChangeRecord(topic_id=topic_id, partition_id=0, isr=[1]),
+        ]
+    )
+    log.close()
+    assert caplog.messages == [
+        "Broker 2 is unregistered",
+        "Broker 3 is unregistered",
+        "1 ISR change: orders-0 [1, 2, 3] -> [1]",
+    ]
+
+
+async def test_one_command_is_named_for_several_offline_partitions(caplog: pytest.LogCaptureFixture) -> None:
+    cluster = Logged(partitions=2)
+    cluster.kill(1, 2, 3)
+    cluster.start(1, COMPLETE)
+    log = cluster.watch()
+    assert (await offline_report(caplog)).endswith("--partition 0 (`blumfeld doctor` prints the other commands)")
+    log.close()

@@ -189,3 +189,16 @@ def test_one_request_ends_the_expansion_of_several_topics() -> None:
     topics = [kind(name=name, partitions=[kind.Partition(partition_index=0, replicas=[1])]) for name in "ac"]
     controller.send(AlterPartitionReassignmentsRequest(topics=topics))
     assert [name for name in "abc" if TARGET_FACTOR in controller.image.configs.of_topic(name)] == ["b"]
+
+
+@pytest.mark.parametrize(("before", "after"), [([1], (1, 2, 4)), ([1, 3], (1, 3, 4))])
+def test_one_step_adds_all_missing_replicas_in_unused_racks(before: list[int], after: tuple[int, ...]) -> None:
+    controller = durable(1, 2, 3, 4, racks={1: "a", 2: "b", 3: "b", 4: "c"})
+    expanding(controller, "t", 3, [before])
+    controller.advance_time(0.1)
+    assert controller.partition("t").replicas == after
+
+
+@pytest.mark.parametrize(("voters", "target"), [(1, None), (2, "2"), (5, "3")])
+def test_the_target_is_the_number_of_combined_nodes_up_to_three(voters: int, target: str | None) -> None:
+    assert ReplicationDefaults(follows_brokers=True, is_broker=True).targets(1, voters).get(TARGET_FACTOR) == target

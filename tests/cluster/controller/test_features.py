@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.cluster.controller.activation import activation_records, feature_records
+from blumfeld.cluster.controller.api.update_features import update_features
 from blumfeld.cluster.metadata.features import UnsupportedFeature, default_levels
 from blumfeld.cluster.metadata.image import EMPTY_IMAGE
 from blumfeld.protocol.errors import ErrorCode
@@ -183,3 +184,17 @@ def test_every_bootstrap_level_must_be_supported() -> None:
     first = feature_records({"metadata.version": 25, "group.version": 9})
     with pytest.raises(UnsupportedFeature, match=r"group\.version"):
         activation_records(EMPTY_IMAGE, in_transaction=False, first=first)
+
+
+def test_kraft_version_is_upgraded_together_with_another_feature() -> None:
+    names, kind = ["group.version", "kraft.version"], UpdateFeaturesRequest.FeatureUpdate
+    request = UpdateFeaturesRequest(feature_updates=[kind(feature=name, max_version_level=1) for name in names])
+    decision = update_features(Controller(kraft_version=0).turn(version=1), request)
+    assert decision.upgrades_quorum
+    assert [result.feature for result in decision.response.results] == names
+
+
+def test_an_interrupted_bootstrap_is_aborted_and_repeated() -> None:
+    abort, *bootstrap = activation_records(EMPTY_IMAGE, in_transaction=True)
+    assert isinstance(abort, AbortTransactionRecord)
+    assert bootstrap == activation_records(EMPTY_IMAGE, in_transaction=False)

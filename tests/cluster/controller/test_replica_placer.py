@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from unittest.mock import Mock
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -81,3 +82,17 @@ def test_replicas_are_distinct_and_leaders_are_unfenced(
             assert len(set(replicas)) == factor
             assert replicas[0] in unfenced
             assert set(replicas) <= set(brokers)
+
+
+def test_every_broker_of_every_rack_is_used_in_any_registration_order() -> None:
+    brokers = [UsableBroker(n, "ab"[n % 2], n >= 4) for n in range(6)]
+    placed = ReplicaPlacer(brokers, SeededEntropy(1)).place(2, 6)
+    assert [set(replicas) for replicas in placed] == [set(range(6))] * 2
+    assert ReplicaPlacer(brokers[::-1], SeededEntropy(1)).place(2, 6) == placed
+
+
+def test_the_fenced_and_unfenced_brokers_of_every_rack_are_shuffled() -> None:
+    entropy = Mock(wraps=SeededEntropy(1))
+    ReplicaPlacer([UsableBroker(n, "ab"[n % 2], n >= 2) for n in range(4)], entropy).place(1, 1)
+    for broker_id in range(4):
+        entropy.shuffle.assert_any_call([broker_id])

@@ -7,6 +7,8 @@ from typing import Any
 
 import pytest
 
+from blumfeld.cluster.controller.joint_shutdown import joint_updates
+from blumfeld.cluster.controller.unclean_recovery import Replica, Status, choose_uncleanly
 from blumfeld.cluster.log_ends import (
     LOG_ENDS_TAG,
     MAX_ENTRIES,
@@ -19,6 +21,7 @@ from blumfeld.cluster.log_ends import (
 from blumfeld.cluster.metadata.directories import LOST_DIRECTORY
 from blumfeld.cluster.metadata.topics import RECOVERING
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.unregister_broker import UnregisterBrokerRequest
 from tests.cluster.controller.harness import uuid
 from tests.cluster.controller.outage import BLANK, BROKERS, COMPLETE, NEW_DISK, SHORT, Outage
 
@@ -272,3 +275,66 @@ def test_the_size_of_a_report_is_limited() -> None:
     entry = encode_log_end((NEW_DISK, 0), LogEnd(0, *COMPLETE))
     assert decode_log_ends(entry * MAX_ENTRIES) == {(NEW_DISK, 0): LogEnd(0, *COMPLETE)}
     assert decode_log_ends(entry * (MAX_ENTRIES + 1)) is None
+
+
+def test_brokers_that_stop_together_leave_every_isr() -> None:
+    cluster = Outage(partitions=2)
+    cluster.append(joint_updates(cluster.turn(), {1, 2}))
+    assert [cluster.partition("orders", index).isr for index in range(2)] == [(3,), (3,)]
+
+
+def test_logs_are_compared_without_an_unregistered_broker() -> None:
+    cluster = Outage()
+    cluster.kill(1, 2, 3)
+    cluster.start(2, SHORT)
+    cluster.start(3, COMPLETE)
+    assert cluster.leader == -1
+    cluster.send(UnregisterBrokerRequest(broker_id=1))
+    cluster.settle()
+    assert cluster.leader == 3
+
+
+def test_an_election_waits_for_the_report_of_every_active_replica() -> None:
+    for replicas in permutations([Replica(1, Status.REPORTED, *SHORT), Replica(2, Status.AWAITED)]):
+        assert choose_uncleanly(replicas, [1, 2]) == -1
+
+
+@pytest.mark.parametrize(
+    ("logs", "leader"),
+    [
+        pytest.param({1: (UNUSABLE, 100), 2: BLANK}, 1, id="a damaged log beats a later empty one"),
+        pytest.param({1: (UNUSABLE, 40), 2: (UNUSABLE, 100)}, 2, id="a former ISR member beats a stale replica"),
+        pytest.param({2: (UNUSABLE, 0)}, 2, id="the first replica is down"),
+    ],
+)
+def test_the_best_running_replica_recreates_a_lost_partition(logs, leader) -> None:
+    cluster = Outage()
+    cluster.kill(1)
+    cluster.kill(2, 3)
+    for broker_id, log in logs.items():
+        cluster.start(broker_id, log)
+    assert cluster.elect_unclean() == ErrorCode.NONE
+    assert cluster.leader == leader
+
+
+@pytest.mark.parametrize(("lost", "intact"), [(1, 2), (2, 1)])
+def test_only_candidates_with_a_log_stay_listed_below_min_isr(lost: int, intact: int) -> None:
+    cluster = Outage(min_in_sync=3)
+    cluster.kill(1, 2)
+    cluster.start(intact, COMPLETE)
+    cluster.start(lost, BLANK, disk=NEW_DISK)
+    assert cluster.partition("orders").last_known_elr == (intact,)
+
+
+def test_all_candidates_with_a_log_stay_listed_below_min_isr() -> None:
+    cluster = Outage(min_in_sync=3)
+    cluster.kill(1, 2)
+    for broker_id in (1, 2):
+        cluster.start(broker_id, COMPLETE)
+    assert set(cluster.partition("orders").last_known_elr) == {1, 2}
+
+
+def test_unregistering_a_leader_elects_the_next_replica_at_once() -> None:
+    cluster = Outage(replicas=(1, 3, 2))
+    cluster.send(UnregisterBrokerRequest(broker_id=1))
+    assert cluster.leader == 3

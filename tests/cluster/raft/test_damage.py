@@ -15,7 +15,7 @@ from blumfeld.cluster.raft.io.checkpoint import SnapshotContents
 from blumfeld.cluster.raft.io.damaged_log import MAX_DAMAGED_BACKUPS, discard_damaged_log
 from blumfeld.cluster.raft.io.files import segment_files, snapshot_files
 from blumfeld.cluster.raft.io.integrity import DamagedLogError
-from blumfeld.cluster.raft.io.salvage import salvage
+from blumfeld.cluster.raft.io.salvage import is_interrupted_write, salvage
 from blumfeld.cluster.raft.io.storage import RaftStorage
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.env.disk import Disk
@@ -230,7 +230,26 @@ async def test_a_damaged_voter_does_not_elect_a_voter_that_lacks_committed_recor
     await asyncio.sleep(0.9)  # longer than the fetch and election timeouts, in which nothing must happen
     assert not stale.leads
     assert "lost its metadata log" in (damaged.driver.vote_restriction() or "")
+    assert "start the other controllers" in (damaged.driver.vote_restriction() or "")
     assert "recover quorum" in (damaged.driver.vote_restriction() or "")
     await leader.start()
     await until(lambda: all(node.recorder.records == [b"committed"] for node in machines.nodes.values()))
     await machines.stop()
+
+
+@pytest.mark.parametrize(
+    ("batches", "overwritten", "is_interrupted"),
+    [
+        pytest.param(2, {512: bytes(512)}, True, id="its second sector is unwritten"),
+        pytest.param(2, {512: b"damage"}, False, id="no sector is unwritten"),
+        pytest.param(3, {512: b"damage", 2048: bytes(512)}, False, id="a sector of another batch is unwritten"),
+        pytest.param(1, {512: b"damage"}, False, id="it is the last batch and complete"),
+    ],
+)
+def test_an_invalid_batch_is_an_interrupted_write_only_if_a_part_is_unwritten(batches, overwritten, is_interrupted):
+    data = bytearray()
+    for offset in range(1, batches + 1):
+        data += data_batch(BatchInfo(offset, offset, 1), [b"x" * 1400], timestamp_ms=1)
+    for position, replacement in overwritten.items():
+        data[position : position + len(replacement)] = replacement
+    assert is_interrupted_write(bytes(data), position=0, offset=1) == is_interrupted

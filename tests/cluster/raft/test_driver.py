@@ -464,3 +464,13 @@ async def test_on_a_real_disk(tmp_path_factory: pytest.TempPathFactory, monkeypa
     assert node.recorder.records == [b"A", b"b"]
     assert node.driver._threads.used
     await machines.stop()
+
+
+async def test_the_latencies_of_several_commits_add_up() -> None:
+    node = await Machines(1).start()
+    node.driver.commits_s = earlier_s = 1e6
+    for record in (b"a", b"b"):
+        await node.commit(record)
+    await node.stop()
+    assert node.driver.commits == 2
+    assert node.driver.commits_s >= earlier_s

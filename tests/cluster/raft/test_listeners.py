@@ -51,7 +51,7 @@ class RefusingLinks:
 
 
 @asynccontextmanager
-async def started(recorded, listeners=OWN, links=None):
+async def started(recorded, listeners=OWN, links=None, bootstrap=()):
     """Start node 1 from a snapshot with the voter set `recorded`. All other nodes are down."""
     disk = MemoryDisk()
     disk.make_directories(DIRECTORY)
@@ -66,7 +66,8 @@ async def started(recorded, listeners=OWN, links=None):
         listeners=listeners,
         derived=DERIVED,
         peer_listener=LISTENER,
-        options=QUICK,
+        bootstrap=bootstrap,
+        options=QUICK._replace(checks_history=True),
     )
     await driver.start()
     try:
@@ -135,3 +136,11 @@ def test_discovery_skips_the_bootstrap_servers_that_are_known_listeners():
     for voter_id in (2, 3):
         core.peers.failed(voter_id, 0)
     assert [effect.endpoint for effect in core.start(0) if isinstance(effect, Send)] == [endpoint_of(4)]
+
+
+async def test_every_bootstrap_server_is_tried_and_reported():
+    links = RefusingLinks()
+    async with started(voters(), links=links, bootstrap=[("a", 1), ("b", 2)]) as driver:
+        assert links.hosts == {"a", "b"}
+        await until(lambda: driver.lacks_quorum)
+        assert driver.unreachable_controllers() == ["a controller at a:1: refused", "a controller at b:2: refused"]

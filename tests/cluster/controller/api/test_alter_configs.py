@@ -253,3 +253,8 @@ def test_the_session_timeout_of_each_group_type_exceeds_its_heartbeat_interval(k
     controller = Controller({f"group.{kind}.min.session.timeout.ms": "5000"})
     _, message = change(controller, GROUP, "g", (f"{kind}.session.timeout.ms", SET, "5000"))
     assert message == f"{kind}.session.timeout.ms must be greater than {kind}.heartbeat.interval.ms"
+
+
+def test_a_change_is_validated_against_all_stored_configs(controller: Controller) -> None:
+    controller.with_topic("t", configs={"segment.ms": "5000", "min.compaction.lag.ms": "10"})
+    assert change(controller, TOPIC, "t", ("max.compaction.lag.ms", SET, "9"))[0] is ErrorCode.INVALID_CONFIG

@@ -8,6 +8,7 @@ from operator import itemgetter
 import pytest
 
 from blumfeld.cluster.controller.error_responses import error_response
+from blumfeld.cluster.controller.precompute import is_expensive
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from blumfeld.protocol.messages.alter_partition import AlterPartitionRequest
@@ -227,3 +228,52 @@ def test_manual_assignments_may_come_in_any_order():
     topic.assignments.reverse()
     controller.send(CreateTopicsRequest(topics=[topic]))
     assert [controller.partition("c", index).leader for index in range(2)] == [1, 2]
+
+
+def test_alter_configs_replaces_all_configs_with_all_requested_ones():
+    controller = cluster().with_topic("c", configs={"flush.ms": "1", "flush.messages": "2"})
+    alter_configs(controller, ["c"])
+    assert controller.image.configs.of_topic("c") == {"retention.ms": "5000", "segment.ms": "5000"}
+
+
+def test_the_partition_limit_applies_to_the_sum_over_all_topics():
+    topics = [new_topic("c", 6000), new_topic("d", -6000), new_topic("e", 6000)]
+    response = cluster().send(CreateTopicsRequest(topics=topics))
+    assert [topic.error_code for topic in response.topics] == [ErrorCode.POLICY_VIOLATION] * 3
+
+
+def test_one_large_topic_makes_a_request_expensive():
+    assert is_expensive(CreateTopicsRequest(topics=[new_topic("small", 1), new_topic("large", 9000)]))
+
+
+def test_every_null_config_of_a_new_topic_is_named():
+    result = cluster().create("c", configs={"flush.ms": "1", "segment.ms": None, "retention.ms": None})
+    assert result.error_message == "Null value not supported for topic configs: segment.ms,retention.ms"
+
+
+def test_a_topic_whose_id_is_listed_twice_is_not_deleted():
+    controller = cluster()
+    topics = [DeleteTopicsRequest.Topic(name=None, topic_id=controller.topic_id(name)) for name in "aab"]
+    controller.send(DeleteTopicsRequest(topics=topics, timeout_ms=1))
+    assert list(controller.image.topics.ids) == ["a"]
+
+
+def test_a_directory_assignment_keeps_the_directories_of_other_replicas():
+    controller = cluster()
+    assign_directories(controller, [("a", 1)])
+    controller.register(2, log_dirs=[uuid(1002), uuid(22)])
+    assign_directories(controller, [("a", 0)])
+    assert [controller.partition("a", index).directories for index in range(2)] == [
+        (uuid(1002), disk) for disk in DISKS
+    ]
+
+
+@pytest.mark.parametrize("failed", range(2))
+def test_one_of_two_directories_fails(failed):
+    controller, partitions = cluster(), [("a", 0), ("a", 1)]
+    controller.heartbeat(1, offline_log_dirs=[DISKS[failed]])
+    assert controller.image.cluster.brokers[1].directories == (DISKS[1 - failed],)
+    revision = controller.sessions.revision
+    assign_directories(controller, partitions)
+    assert [index for name, index in partitions if controller.partition(name, index).leader != 1] == [failed]
+    assert controller.sessions.revision > revision, "waiting elections are tried again"

@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from blumfeld.cluster.controller.api.brokers import fence_expired_broker
-from blumfeld.cluster.controller.api.elections import PartitionScan
+from blumfeld.cluster.controller.api.elections import PartitionScan, reconcile_partitions
+from blumfeld.cluster.controller.heartbeat_manager import BrokerSessions
 from blumfeld.cluster.controller.periodic import PeriodicTasks
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.broker_registration import BrokerRegistrationRequest
@@ -101,7 +102,10 @@ def test_inherited_session_yields_to_a_new_incarnation_with_the_same_log_dirs(co
     assert controller.register(1, incarnation=uuid(77)).error_code == ErrorCode.NONE
 
 
-def test_one_matching_listener_port_identifies_a_restarted_broker(controller: Controller) -> None:
+@pytest.mark.parametrize("ports", [{"CLIENTS": 9092, "INTERNAL": 20002}, {"CLIENTS": 9093, "INTERNAL": 20001}])
+def test_one_matching_listener_port_identifies_a_restarted_broker(
+    controller: Controller, ports: dict[str, int]
+) -> None:
     def listeners(**ports: int) -> list[BrokerRegistrationRequest.Listener]:
         return [
             BrokerRegistrationRequest.Listener(name=name, host="localhost", port=port, security_protocol=0)
@@ -113,7 +117,7 @@ def test_one_matching_listener_port_identifies_a_restarted_broker(controller: Co
     controller.sessions.start(controller.image.cluster, controller.now)
     strange = controller.register(1, incarnation=uuid(77), listeners=listeners(CLIENTS=9093, INTERNAL=20002))
     assert strange.error_code == ErrorCode.DUPLICATE_BROKER_REGISTRATION
-    successor = controller.register(1, incarnation=uuid(77), listeners=listeners(CLIENTS=9092, INTERNAL=20002))
+    successor = controller.register(1, incarnation=uuid(77), listeners=listeners(**ports))
     assert successor.error_code == ErrorCode.NONE
 
 
@@ -559,3 +563,54 @@ def test_every_directory_of_a_registration_is_validated(second: bytes) -> None:
 def test_a_broker_must_support_every_finalized_feature() -> None:
     controller = Controller(levels={"metadata.version": 25, "group.version": 1})
     assert controller.register(1, features={"metadata.version": (7, 33)}).error_code == ErrorCode.UNSUPPORTED_VERSION
+
+
+def test_controlled_shutdown_finds_any_leadership_and_waits_for_the_slowest_broker() -> None:
+    controller = Controller().with_brokers(1, 2, 3).with_topic("a", assignments=[[2]])
+    controller.with_topic("b", assignments=[[2, 3], [1, 2]])
+    for reader in (2, 3):
+        assert not controller.heartbeat(1, want_shut_down=True).should_shut_down
+        controller.heartbeat(reader)
+    assert controller.heartbeat(1, want_shut_down=True).should_shut_down
+
+
+def test_two_stopping_brokers_both_wait_for_the_last_partition_change() -> None:
+    controller = Controller(max_changes_per_step=2).with_brokers(1, 2, 3, 4)
+    controller.with_topic("t", assignments=[[1, 3], [2, 3]] * 3)
+    for broker_id in (1, 2):
+        controller.heartbeat(broker_id, want_shut_down=True)
+    controller.apply(reconcile_partitions(controller.turn(), PartitionScan()))
+    assert [controller.partition("t", index).leader for index in range(6)] == [3] * 6
+    for broker_id in (1, 2):
+        assert controller.sessions.get(broker_id).controlled_shutdown_offset == controller.offset - 1
+
+
+def test_a_new_controller_inherits_every_serving_broker() -> None:
+    sessions = BrokerSessions(9.0, own_id=9)
+    sessions.start(Controller().with_brokers(1, 2).image.cluster, 0.0)
+    assert sessions.expired(9.0) == [1, 2]
+    for broker_id in (1, 2):
+        sessions.record_serving(broker_id, uuid(77))
+        assert sessions.is_superseded(broker_id, uuid(broker_id))
+
+
+def test_each_brokers_news_for_waiting_elections_raises_the_revision() -> None:
+    sessions = BrokerSessions(9.0, own_id=9)
+    revisions = []
+    for broker_id in (1, 2):
+        session = sessions.touch(broker_id, 1, now=0)
+        revisions.append(sessions.revision)
+        sessions.record_report(session, None)
+        revisions.append(sessions.revision)
+        for now in (8, 10):  # The broker returns from a silence, and then its session is no longer new.
+            sessions.touch(broker_id, 1, now)
+            revisions.append(sessions.revision)
+    assert revisions == sorted(set(revisions))
+
+
+def test_a_sole_broker_leads_all_topics_again_in_several_steps() -> None:
+    controller = Controller(max_changes_per_step=2).with_brokers(1).with_topic("a", 1, 1).with_topic("b", 4, 1)
+    for step, leader in ((controller.fence, -1), (controller.unfence, 1)):
+        step(1)
+        controller.advance_time(0.1)
+        assert [controller.partition("b", index).leader for index in range(4)] == [leader] * 4

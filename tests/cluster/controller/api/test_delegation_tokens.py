@@ -134,3 +134,21 @@ def test_expired_tokens_are_removed_and_no_timer_runs_without_tokens() -> None:
             harness.apply(decision)
         assert old.token_id not in harness.image.security.tokens
         assert (new.token_id in harness.image.security.tokens) is (now == deadline)
+
+
+def test_every_renewer_is_validated_and_may_renew() -> None:
+    harness = controller()
+    assert create(harness, "User:bob", "Group:staff").error_code == ErrorCode.INVALID_PRINCIPAL_TYPE
+    token = create(harness, "User:bob", "User:carol")
+    for renewer in (BOB, CAROL):
+        harness.principal = renewer
+        assert renew(harness, token.hmac)[0] == ErrorCode.NONE
+
+
+def test_one_sweep_removes_all_tokens_that_were_not_renewed() -> None:
+    harness = controller()
+    renewed, *_ = [create(harness) for _ in range(3)]
+    harness.advance_time(3)
+    renew(harness, renewed.hmac)
+    harness.advance_time(2)
+    assert list(harness.image.security.tokens) == [renewed.token_id]

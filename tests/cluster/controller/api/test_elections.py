@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from blumfeld.cluster.controller.api.elections import PartitionScan
+from blumfeld.cluster.controller.api.elections import PartitionScan, elect_unclean_leaders
 from blumfeld.cluster.controller.error_responses import adapt_to_version, error_response
 from blumfeld.cluster.metadata.topics import NO_LEADER_CHANGE
 from blumfeld.protocol.errors import ErrorCode
@@ -226,3 +226,16 @@ def test_recreated_partitions_are_spread_over_the_directories_that_are_not_cordo
     controller.heartbeat(1, cordoned_log_dirs=[cordoned])
     elect(controller, UNCLEAN)
     assert [controller.partition("orders", index).directory(1) for index in range(2)] == usable
+
+
+def test_periodic_unclean_elections_continue_after_a_topic_that_forbids_them() -> None:
+    controller = Controller().with_brokers(1, 2)
+    controller.fence(2)
+    for name in "abc":
+        controller.with_topic(name, assignments=[[1, 2]])
+    controller.fence(1)
+    controller.unfence(2)
+    for name in "bc":
+        set_topic_config(controller, name, "unclean.leader.election.enable", "true")
+    controller.apply(elect_unclean_leaders(controller.turn()))
+    assert [controller.partition(name).leader for name in "abc"] == [-1, 2, 2]

@@ -156,3 +156,40 @@ def test_advancing_the_start_keeps_the_voter_set_at_that_offset() -> None:
     log.advance_start(OffsetAndEpoch(5, 1))
     assert log.voters_at(4) == (voters_of(1, 2), 1)
     assert log.voters == voters_of(1, 2, 3)
+
+
+def one_voter_set_per_epoch() -> LogOutline:
+    """Return an unflushed log in which epoch N has one batch, at offset N - 1, which makes node N the only voter."""
+    log = LogOutline()
+    for epoch in range(1, 5):
+        log.append(BatchInfo(epoch - 1, epoch - 1, epoch, voters=voters_of(epoch)))
+    return log
+
+
+def test_a_truncation_removes_several_epochs_and_voter_sets() -> None:
+    log = one_voter_set_per_epoch()
+    log.truncate(1)
+    assert log.epochs == [(1, 0)]
+    assert log.voters == voters_of(1)
+
+
+def test_a_new_start_offset_removes_several_epochs_and_voter_sets() -> None:
+    log = one_voter_set_per_epoch()
+    log.add_snapshot(OffsetAndEpoch(3, 3))
+    log.advance_start(OffsetAndEpoch(3, 3))
+    assert log.epochs == [(4, 3)]
+    assert log.voters_at(0)[0] == voters_of(3)
+    assert log.durable_offset == 3
+
+
+@pytest.mark.parametrize("is_reset", [False, True])
+def test_a_second_truncation_also_invalidates_a_running_flush(is_reset: bool) -> None:
+    log = one_voter_set_per_epoch()
+    log.truncate(3)
+    generation = log.generation
+    if is_reset:
+        log.reset(OffsetAndEpoch(2, 2), None, 0)
+    else:
+        log.truncate(2)
+    log.append(BatchInfo(2, 2, 5))
+    assert not log.flushed(generation, 3)
