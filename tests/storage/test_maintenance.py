@@ -5,10 +5,11 @@ import errno
 import pytest
 
 from blumfeld.concurrency import budgets
+from blumfeld.storage import coordinator_logs
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.directories.strays import list_strays
 from tests.storage.builders import batch
-from tests.storage.manager_harness import ID_B, MINUTE_MS, InlineThread, all_offsets, four_logs
+from tests.storage.manager_harness import ID_B, MINUTE_MS, InlineThread, all_offsets, fill, four_logs
 
 DAY_MS = 24 * 60 * MINUTE_MS
 END_OFFSETS = [{("t", 0): 2, ("t", 1): 3}, {("t", 2): 4, ("t", 3): 5}]
@@ -138,3 +139,33 @@ def test_only_the_logs_whose_files_were_deleted_are_closed(jbod, noticed_by):
     run(jbod, 0 if noticed_by == "read" else 5 * MINUTE_MS)
     assert list(jbod.manager.logs()) == logs[::2]
     assert jbod.manager.offline_directory_ids() == []
+
+
+def test_every_coordinator_log_is_rolled_and_compacted_early(jbod, monkeypatch):
+    monkeypatch.setattr(coordinator_logs, "MIN_HISTORY_BYTES", 2500)
+    four_logs(jbod)
+    logs = [jbod.manager.create("__consumer_offsets", index, ID_B, {"cleanup.policy": "compact"}) for index in range(3)]
+    for count, log in enumerate(logs, 2):
+        fill(log, count, clock=jbod.clock)
+        log.update_high_watermark(count)
+        log.flush()
+    run(jbod, 0)
+    assert [all_offsets(log) for log in logs] == [[0, 1], [2], [3]]
+
+
+def test_unwritten_checkpoint_holds_up_deletions_only_in_its_directory(jbod, monkeypatch):
+    logs = rolled_logs(jbod)
+    monkeypatch.setattr(jbod.manager.directories[1], "write_checkpoint", lambda *_: None)
+    run(jbod, 8 * DAY_MS)
+    assert [log.size for log in logs] == [0, 0, 4000, 5000]
+
+
+def test_compaction_continues_with_its_backlog_after_the_next_log_is_deleted(jbod):
+    logs = rolled_logs(jbod, {"cleanup.policy": "compact"})
+    cleaner = jbod.manager.maintenance.cleaner
+    jbod.advance()
+    assert cleaner.is_cleaning(logs[0])
+    jbod.manager.delete("t", 1)
+    for _ in range(12):
+        cleaner.poll([], jbod.clock.time_ms())  # A new search would find nothing.
+    assert [all_offsets(log) for log in logs[2:]] == [[3], [4]]

@@ -43,6 +43,7 @@ async def test_isr_check_runs_again_after_a_failure(monkeypatch: pytest.MonkeyPa
 def test_throttle_applies_beside_other_dynamic_configs() -> None:
     world, env, config = FakeCluster(0), Env.in_memory(), Config([])
     plane = DataPlane(env, config, 1, Mock(), Purgatory(env.clock), Mock(), "PLAINTEXT")
+    world.commit(ConfigRecord(resource_type=4, resource_name="", name="min.insync.replicas", value="2"))
     for name, is_throttled in (("background.threads", False), ("leader.replication.throttled.rate", True)):
         world.commit(ConfigRecord(resource_type=4, resource_name="1", name=name, value="10"))
         plane.reconfigure(config, world.image)

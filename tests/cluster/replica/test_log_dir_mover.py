@@ -52,7 +52,7 @@ def test_moves_copy_one_after_the_other_and_check_their_throttle_every_second(mo
     def throttled_move(partition, *_):
         def step():
             steps.append(partition.topic)
-            if steps.count(partition.topic) == 2:
+            if steps.count(partition.topic) == 3:
                 move.stage, move.is_done = Stage.DONE, True
             return 3600.0
 
@@ -65,11 +65,11 @@ def test_moves_copy_one_after_the_other_and_check_their_throttle_every_second(mo
         mover = log_dir_mover.LogDirMover(replicas, Mock(), Mock(), Mock())
         for topic in "tu":
             mover.start_move(Mock(topic=topic), Mock())
-        await asyncio.sleep(5)  # in virtual time
+        await asyncio.sleep(7)  # in virtual time
         await mover.stop()
 
     monkeypatch.setattr(log_dir_mover, "LogDirMove", throttled_move)
     universe = Universe(0)
     universe.run(move_two_partitions())
     universe.close()
-    assert steps == ["t", "t", "u", "u"]
+    assert steps == ["t"] * 3 + ["u"] * 3

@@ -633,7 +633,8 @@ def test_first_append_after_an_idle_period_removes_no_follower_from_the_isr(worl
     world.create_topic([1, 2, 3])
     world.replicate()
     world.clock.advance(60)
-    world.replicate()
+    for follower in (2, 3):  # Its incremental fetch omits the idle partition.
+        world[1].membership.last_fetch[follower] = world.clock.monotonic()
     world[1].produce("a")
     list(world[1].replicas.shrink_isrs_steps())
     assert world[1].proposals == []

@@ -28,7 +28,7 @@ from blumfeld.protocol.messages.fetch import FetchResponse
 from blumfeld.protocol.messages.metadata_log import BrokerRegistrationChangeRecord, RegisterBrokerRecord
 from blumfeld.storage.log.log_config import LogConfig
 from tests.cluster.fake_cluster import FakeBroker, FakeCluster, batch, context
-from tests.cluster.peers import Peer, listening
+from tests.cluster.peers import CUT, Peer, listening
 from tests.helpers.waiting import until
 
 PROMPT_S = 3
@@ -354,3 +354,13 @@ async def test_both_busy_connections_are_closed(world: ListeningCluster, monkeyp
             fetchers.on_registered()
         assert [client.close.called for client in clients] == [True, True]
         assert [response.cancelled() for response in long_polls] == [True, True]
+
+
+async def test_fetcher_sleeps_during_its_reconnect_backoff(world: ListeningCluster, monkeypatch) -> None:
+    monkeypatch.setattr(replica_fetcher, "FIRST_RECONNECT_S", 3600)
+    world.peer.handlers[ApiKey.FETCH] = lambda _: CUT
+    async with fetching(world, **{"replica.fetch.backoff.ms": "3600000"}) as fetchers:
+        world.create_topic([1, 2])
+        fetcher = fetchers._fetchers[1]
+        await until(lambda: world[2].membership.unreachable and fetcher._timer)
+        assert fetcher._timer.when() > asyncio.get_running_loop().time() + 60

@@ -513,6 +513,7 @@ def test_sizes_and_counts_cover_every_segment() -> None:
     for producer_id in (1, 2):
         history.put(f"p{producer_id}", "v", producer_id=producer_id, transactional=True)
         history.end(producer_id, commit=True)
+    history.end(3, commit=True)  # A marker without records stays until its delete horizon.
     history.roll()
     log, size = history.log, history.log.size
     due = find_cleanable_range(log, log.segments[2].base_offset, history.clock.time_ms())
@@ -521,9 +522,9 @@ def test_sizes_and_counts_cover_every_segment() -> None:
     result = history.compact()
     assert result.bytes_read == size
     assert result.bytes_written == log.size
-    assert result.records_read == 204
-    assert result.records_kept == 14
-    assert log.compacted_to == 204
+    assert result.records_read == 205
+    assert result.records_kept == 15
+    assert log.compacted_to == 205
     log.truncate_to(195)
     assert log.compacted_to == 195
 
@@ -618,3 +619,42 @@ def test_round_ends_after_the_last_segment_even_if_that_ends_with_a_gap() -> Non
         history.roll()
     history.reopen(deleting=f"{2:020}.*")
     assert history.compact().end == 3
+
+
+def test_segment_is_rewritten_if_only_a_batch_before_a_compressed_one_is_obsolete() -> None:
+    history = History()
+    history.put("a", "old")
+    history.put("b", "v", codec=1)
+    history.put("a", "new")
+    history.roll()
+    history.compact()
+    assert history.offsets() == [1, 2]
+
+
+def test_keys_below_the_first_dirty_offset_take_no_room_in_the_offset_map() -> None:
+    history = History(segment_bytes=1 << 20)
+    for number in range(100):
+        history.put(f"k{number}", "v")
+    history.roll()
+    assert history.compact(first_dirty=95, map_bytes=4096).end == 100
+
+
+def test_search_for_markers_is_throttled_by_all_bytes_that_it_reads() -> None:
+    history, sizes = History(), []
+    for _ in range(2):
+        for key in "abc":
+            history.put(key, "v", producer_id=1, transactional=True)
+        history.roll()
+    history.end(1, commit=False)
+    now_ms = history.clock.time_ms()
+    due = find_cleanable_range(history.log, 3, now_ms)
+    build_offset_map = next(CompactionRound(due, now_ms, CompactionLimits(throttle=sizes.append)).steps())
+    build_offset_map()
+    assert sum(sizes) == due.total_bytes
+
+
+def test_segment_is_read_in_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(segment_reader, "CHUNK_BYTES", 200)
+    segment = full_history().log.segments[0]
+    batches = segment_reader.SegmentReader(segment, segment.data.use(), segment.size)
+    assert max(len(batches.chunk) for _ in batches) == 200

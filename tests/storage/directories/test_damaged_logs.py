@@ -69,3 +69,15 @@ def test_open_log_is_incomplete_without_any_one_of_its_segments(jbod, missing):
     jbod.advance()
     assert jbod.file(checkpoint.RECOVERY_POINTS) == "0\n1\nt 0 6\n"
     assert jbod.file(checkpoint.LOG_START_OFFSETS) == "0\n1\nt 0 1\n"
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_log_that_was_moved_to_another_directory_is_not_missing(jbod, is_damaged):
+    four_logs(jbod)
+    jbod.manager.close(1)
+    jbod.disk.rename("/a/t-1", "/b/t-1")
+    if is_damaged:
+        jbod.disk.write_file_atomically(f"/b/t-1/{0:020}.log", b"not a batch")
+    first, second = jbod.open().directories
+    assert list(first.damaged) == []
+    assert list(second.damaged) == ([("t", 1)] if is_damaged else [])

@@ -386,3 +386,19 @@ def test_shutdown_completes_a_move_although_the_new_log_of_another_has_failed(cl
         harness.advance()
     harness.manager.close(1)
     assert names(harness, 0) == ["t-0"], "only the log without a durable copy must remain"
+
+
+def test_future_log_does_not_replace_a_log_in_an_offline_second_directory(jbod):
+    jbod.manager.create_future(four_logs(jbod)[3], jbod.manager.directories[0])
+    jbod.disk.inject(errno.EIO, path="/b", times=None)
+    with pytest.raises(StorageError, match="t-3 was being moved from log directory /b, which is offline"):
+        jbod.kill().create("t", 3, ID_A, holds_data=True)
+
+
+def test_future_log_is_truncated_across_several_diverging_epochs(two):
+    log, future = moving(two, count=1, copied=1)
+    for copy, epochs in ((log, (2, 2, 4, 6)), (future, (1, 3, 5))):
+        for epoch in epochs:
+            assert not copy.append_as_leader(batch(), epoch, now_ms=two.clock.time_ms()).error
+    future_logs.truncate_to_match(future, log)
+    assert all_offsets(future) == [0]

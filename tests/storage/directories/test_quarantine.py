@@ -11,7 +11,7 @@ from blumfeld.env.faulty_disk import FaultyDisk, PowerCut
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.causes import StrayCause
 from blumfeld.storage.directories import checkpoint, quarantine
-from blumfeld.storage.directories.strays import CAUSE_FILE, expiry_ms, list_strays
+from blumfeld.storage.directories.strays import CAUSE_FILE, HEADROOM_BYTES, expiry_ms, list_strays, record_bytes
 from blumfeld.storage.errors import NoRoomForCopy
 from blumfeld.storage.log import flush, verification
 from tests.sim.full_disk.capacity import leave_free, needed_bytes
@@ -340,3 +340,24 @@ def test_restart_beyond_the_end_first_lowers_the_recovery_point_below_all_segmen
     filled(harness, 9)
     harness.restart().get("t", 0).truncate_and_start_at(20)
     assert harness.file(checkpoint.RECOVERY_POINTS) == "0\n1\nt 0 0\n"
+
+
+def test_recovery_needs_room_for_the_damaged_and_the_intact_part(harness):
+    damage_offset_7(harness)
+    harness.disk.max_free_bytes = HEADROOM_BYTES + 501  # The first part has only zeros after its flipped bit.
+    assert isinstance(harness.open().damaged.damage_of("t", 0), NoRoomForCopy)
+
+
+def test_size_of_a_stray_log_includes_all_of_its_segments(harness):
+    filled(harness).truncate_to(1)
+    assert record_bytes(harness.disk, *paths(harness)) == 8000
+
+
+def test_stray_logs_of_a_deleted_topic_expire_before_older_ones(harness):
+    older = diverge(harness, filled(harness))
+    log = harness.manager.create("u", 0, b"u" * 16)
+    for _ in range(2):
+        diverge(harness, log)
+    log.log_dir.strays.expire_topics({log.topic_id})
+    harness.advance(1000)
+    assert paths(harness) == [older]

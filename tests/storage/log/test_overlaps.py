@@ -141,3 +141,11 @@ def test_no_segment_is_called_redundant_if_only_one_of_two_overlaps_is_complete(
     for name in (f"{0:020}.log", f"{4:020}.log"):
         harness.disk.write_file_atomically(f"{log.directory}/{name}", files(other_replica)[name])
     assert harness.open().damaged.damage_of("t", 0).redundant == []
+
+
+def test_all_files_of_all_inner_segments_are_redundant(harness):
+    log, _ = write(harness, (3, 6, 9))
+    merged, _ = write(harness, (9,), "other")
+    harness.manager.close(1)
+    harness.disk.write_file_atomically(log.segments[0].data.path, files(merged)[f"{0:020}.log"])
+    assert harness.open().damaged.damage_of("t", 0).redundant == log.segments[1].paths() + log.segments[2].paths()

@@ -350,3 +350,15 @@ def test_small_reads_never_load_the_rest_of_a_large_segment(clock: ManualClock, 
             assert bench.read(offset, 2500).next_offset == offset + 2
         assert bench.read(0, 80_000, in_file=True, upper=3).next_offset == 3
     assert max(call.args[2] for call in read_cached.call_args_list) < 16_000
+
+
+def test_timestamp_lookups_and_large_reads_scan_only_near_their_results(clock: ManualClock) -> None:
+    bench = LogHarness(MemoryDisk(), clock, "/data")
+    for _ in range(300):
+        bench.fill(1)
+        clock.advance(ms=1)
+    bench.commit()
+    assert bench.log.offset_for_timestamp(clock.time_ms() - 1).found.offset == 299
+    with patch.object(MemoryFile, "read_cached", autospec=True, side_effect=MemoryFile.read_cached) as read_cached:
+        assert bench.read(0, 100_500, in_file=True).next_offset == 100
+    assert max(call.args[2] for call in read_cached.call_args_list) < 16_000

@@ -290,3 +290,20 @@ def test_wholly_truncated_segment_is_moved_instead_of_copied(bench: LogHarness, 
     monkeypatch.setattr(Quarantine, "copy", lambda *_: pytest.fail("copied"))
     assert bench.log.truncate_to(offset)
     assert bench.read_all() == list(range(offset))
+
+
+@pytest.mark.parametrize("index_interval_bytes", [0, 4096])
+def test_max_timestamp_is_that_of_the_remaining_batches(bench: LogHarness, index_interval_bytes: int) -> None:
+    bench.configure(index_interval_bytes=index_interval_bytes)
+    for delay_ms in (1, 3, 2, 4, 5, 6):
+        bench.append(batch(timestamp=NOW + delay_ms))
+    bench.log.truncate_to(3)
+    assert bench.log.active.max_timestamp == NOW + 3
+
+
+def test_each_truncation_invalidates_the_work_that_began_before_it(bench: LogHarness) -> None:
+    bench.fill(3)
+    for offset in (2, 1):
+        generation = bench.log.generation
+        bench.log.truncate_to(offset)
+        assert bench.log.generation > generation

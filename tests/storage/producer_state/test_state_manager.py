@@ -245,3 +245,30 @@ def test_older_snapshot_replaces_a_corrupt_one(bench: LogHarness) -> None:
     bench.overwrite(f"{2:020}.snapshot", 20, b"\xff")
     log = bench.open(clean=True, log_start_offset=1)  # Only the snapshots still have producer 1.
     assert set(log.producers.by_id) == {1, 2}
+
+
+def test_startup_expires_every_producer_that_was_idle_for_too_long(bench: LogHarness) -> None:
+    for producer_id, age_ms in ((1, 0), (2, 1000), (3, 5000)):
+        bench.append(sent(0, producer_id=producer_id, timestamp=NOW - age_ms))
+    states = bench.restart().producers
+    states.expire_restored(NOW, 1000)
+    assert list(states.by_id) == [1]
+
+
+def test_all_snapshots_outside_a_range_are_removed(bench: LogHarness) -> None:
+    for _ in range(6):
+        bench.append(batch(count=7))
+        bench.log.roll()
+    bench.log.snapshots.remove_above(28)
+    bench.log.snapshots.remove_below(21)
+    assert bench.log.snapshots.offsets == [21, 28]
+    assert [int(name[:20]) for name in bench.names() if name.endswith(".snapshot")] == [21, 28]
+
+
+def test_retry_is_recognized_behind_the_segments_of_another_producer(bench: LogHarness) -> None:
+    for producer_id in (1, 2):
+        for sequence in range(2):
+            bench.append(sent(sequence, producer_id=producer_id))
+        bench.log.roll()
+    bench.restart()
+    assert bench.append(sent(0)).duplicate
