@@ -42,13 +42,19 @@ async def check_metadata_present(plan: Plan, node_id: int, config: Config, liste
         return
     if await _voter_ids(plan, node_id, config, listeners, env) != {node_id}:
         return
-    if _find_metadata(disk, (node.directory for node in plan.nodes if node.id != node_id)):
-        return  # The cluster has grown, so its only initial voter is no longer alone.
+    if has_grown_from(plan, node_id, disk):
+        return
     log_dir, cluster_id = own_logs
     raise StartError(
         f"Node {node_id} cannot start: it is the only controller and has partition logs in {log_dir}, but no metadata "
         f"in {metadata_directory(config)}. Nothing was changed. {_advise(disk, config, root, cluster_id)}"
     )
+
+
+def has_grown_from(plan: Plan, node_id: int, disk: Disk) -> bool:
+    """Return whether a local cluster began with only this node, and a node that was added has the metadata."""
+    others = [node for node in plan.nodes if node.id != node_id]
+    return all(node.joins for node in others) and _find_metadata(disk, (node.directory for node in others)) is not None
 
 
 def _find_own_logs(disk: Disk, config: Config, node_id: int) -> tuple[str, str] | None:

@@ -27,6 +27,7 @@ from blumfeld.node.formatting import (
     is_blank,
     metadata_directory,
 )
+from blumfeld.node.lost_metadata import has_grown_from
 from blumfeld.storage.directories.strays import SKIP_PROPERTY
 
 if TYPE_CHECKING:
@@ -77,7 +78,7 @@ async def create_raft(
         directory_id = logs.directory_ids()[0]
     others = [(node.host, node.controller_port) for node in plan.nodes if node.id != node_id]
     is_lost = bool(others) and directory_id != plan.node(node_id).directory_id  # if so, join the other nodes' quorum
-    if not is_lost and is_blank(env.disk, directory):
+    if not is_lost and is_blank(env.disk, directory) and not has_grown_from(plan, node_id, env.disk):
         is_alone = await is_own_quorum(config, listeners, env.network.names)
         format_quorum(env, directory, initial_voters(plan, node_id, config, directory_id, is_alone=is_alone))
     known = listeners.controller_advertised

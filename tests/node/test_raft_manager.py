@@ -5,11 +5,13 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from blumfeld.node.formatting import METADATA_DIRECTORY
 from blumfeld.node.plan import PLAN_FILE
 from blumfeld.node.ports import free_port
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
@@ -144,6 +146,24 @@ def test_voter_that_lost_its_directory_rejoins_with_a_new_directory_id(tmp_path:
         assert {**after, 3: before[3]} == before
         for partition in range(3):
             wait_for_isr(cluster, topic, partition=partition)
+
+
+def test_the_first_node_of_a_grown_cluster_fetches_its_lost_metadata(tmp_path: Path) -> None:
+    """As the only initial voter, it could elect itself and rename its partition logs to stray logs."""
+    first = free_port(HOST)
+    with Cluster(ports=[first], data=tmp_path, timeout_s=READY_S) as cluster:
+        topic = cluster.kafka.topic()
+        cluster.kafka.produce(topic, "kept")
+    ports = f"{first},{free_port(HOST, {first})}"
+    grown = blumfeld("run", "--data", str(tmp_path), "--grow", "--ports", ports, "--", sys.executable, "-c", "")
+    assert grown.returncode == 0, grown.stderr
+    with Cluster(2, data=tmp_path, timeout_s=READY_S) as cluster:
+        wait_until(lambda: voters(first).keys() == {FIRST, SECOND}, "both nodes are voters")
+        cluster.kafka.topic()  # Once this is committed, the second node has the new voter set too.
+    shutil.rmtree(tmp_path / str(FIRST) / METADATA_DIRECTORY)
+    with Cluster(2, data=tmp_path, timeout_s=READY_S) as cluster:
+        assert not list(tmp_path.glob("*/*-stray"))
+        cluster.kafka.assert_produced(topic, "kept")
 
 
 def start_static(shop: GrowingCluster, *nodes: int) -> None:
