@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.cluster.raft.history import leader_query
 from blumfeld.cluster.raft.rpc import fetches
-from blumfeld.config.listeners import is_wildcard_address, parse_bootstrap, parse_listeners
+from blumfeld.config.listeners import controllers_listener, is_wildcard_address, parse_bootstrap, parse_listeners
 from blumfeld.node.errors import StartError
 from blumfeld.node.inter_broker_security import access_to_controllers
 from blumfeld.node.plan import LOOPBACK
@@ -30,7 +30,7 @@ TIMEOUT_MS = 3_000
 async def require_quorum_down(nodes: Sequence[StoppedNode]) -> None:
     """Raise StartError if a controller of this cluster may still be running.
 
-    Every controller address in the stored metadata and the configuration is probed.
+    Every controller in the stored metadata and the configuration is probed.
     """
     node = next(node for node in nodes if node.log_dirs)
     env, config = node.env, node.config
@@ -69,4 +69,7 @@ def _addresses(nodes: Sequence[StoppedNode]) -> set[tuple[str, int]]:
         # A sole voter without a controller listener has a placeholder address that is never bound.
         listens = bool(parse_listeners(node.config).controller)
         found.update((e.host, e.port) for v in voters if listens or v.id != node.id for e in v.endpoints[:1])
+        # A voter's first listener may be on a network that this node cannot reach.
+        listener = controllers_listener(node.config)[0]
+        found.update((e.host, e.port) for v in voters if v.id != node.id for e in v.endpoints if e.name == listener)
     return {(LOOPBACK if is_wildcard_address(host) else host, port) for host, port in found if port}
