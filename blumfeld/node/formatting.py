@@ -118,7 +118,7 @@ def format_directory(plan: Plan, node_id: int, config: Config, env: Env) -> None
         is_lost = is_planned and disk.exists(marker)
         votes_as = own_id if is_lost and len(plan.nodes) == 2 and not any(n.joins for n in plan.nodes) else None
         own_id = _initial_directory_id(plan, node_id, config)
-        _write_meta_properties(
+        write_meta_properties(
             disk, directory, plan.cluster_id, node_id, env.entropy.uuid() if is_lost else own_id, votes_as
         )
     if is_planned and not disk.exists(marker):
@@ -201,9 +201,7 @@ def format_node(
 
             write_bootstrap_records(env, _metadata_root(config), users, levels)
     for path in unformatted:
-        _write_meta_properties(
-            env.disk, path, plan.cluster_id, node_id, own_id if path == first else env.entropy.uuid()
-        )
+        write_meta_properties(env.disk, path, plan.cluster_id, node_id, own_id if path == first else env.entropy.uuid())
     return unformatted
 
 
@@ -278,9 +276,10 @@ def former_directory_id(disk: Disk, directory: str) -> bytes | None:
     return None
 
 
-def _write_meta_properties(
+def write_meta_properties(
     disk: Disk, directory: str, cluster_id: str, node_id: int, directory_id: bytes, votes_as: bytes | None = None
 ) -> None:
+    """Create a log directory and its `meta.properties`."""
     make_durable_directories(disk, directory)
     identity = {
         "version": "1",

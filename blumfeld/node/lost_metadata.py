@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING
 
 from blumfeld.config.listeners import parse_voters
 from blumfeld.env.paths import join, parent
-from blumfeld.env.printable import quote
 from blumfeld.node.advertised_addresses import is_own_quorum
 from blumfeld.node.errors import StartError
 from blumfeld.node.formatting import METADATA_DIRECTORY, initial_voters, is_blank, metadata_directory
@@ -37,17 +36,16 @@ async def check_metadata_present(plan: Plan, node_id: int, config: Config, liste
     Raises OSError if the metadata directory cannot be read.
     """
     disk, root = env.disk, parent(metadata_directory(config))
-    own_logs = _find_own_logs(disk, config, node_id)
-    if own_logs is None or has_metadata_records(disk, root):
+    log_dir = _find_own_logs(disk, config, node_id)
+    if log_dir is None or has_metadata_records(disk, root):
         return
     if await _voter_ids(plan, node_id, config, listeners, env) != {node_id}:
         return
     if has_grown_from(plan, node_id, disk):
         return
-    log_dir, cluster_id = own_logs
     raise StartError(
         f"Node {node_id} cannot start: it is the only controller and has partition logs in {log_dir}, but no metadata "
-        f"in {metadata_directory(config)}. Nothing was changed. {_advise(disk, config, root, cluster_id)}"
+        f"in {metadata_directory(config)}. Nothing was changed. {_advise(disk, config, root)}"
     )
 
 
@@ -57,8 +55,8 @@ def has_grown_from(plan: Plan, node_id: int, disk: Disk) -> bool:
     return all(node.joins for node in others) and _find_metadata(disk, (node.directory for node in others)) is not None
 
 
-def _find_own_logs(disk: Disk, config: Config, node_id: int) -> tuple[str, str] | None:
-    """Return the path and the cluster ID of the first directory that has partition logs of this node.
+def _find_own_logs(disk: Disk, config: Config, node_id: int) -> str | None:
+    """Return the first directory that has partition logs of this node.
 
     The cluster ID is not compared, because a node whose first directory is empty may have generated a new one.
     """
@@ -66,7 +64,7 @@ def _find_own_logs(disk: Disk, config: Config, node_id: int) -> tuple[str, str] 
         with suppress(OSError, ValueError, KeyError):  # The log manager reports a directory that it cannot use.
             identity = decode_properties(disk.read_file(join(path, META_PROPERTIES)))
             if identity["node.id"] == str(node_id) and has_partition_logs(disk, path):
-                return path, identity["cluster.id"]
+                return path
     return None
 
 
@@ -91,17 +89,14 @@ def _find_metadata(disk: Disk, roots: Iterable[str | None]) -> str | None:
     return None
 
 
-def _advise(disk: Disk, config: Config, root: str, cluster_id: str) -> str:
+def _advise(disk: Disk, config: Config, root: str) -> str:
     if found := _find_metadata(disk, config.log_dirs):
         if config.optional_str("metadata.log.dir"):
             return f"{found} has a metadata log. Move its {METADATA_DIRECTORY} to {root}, or unset metadata.log.dir"
         return f"{found} has a metadata log. List that directory first in log.dirs"
-    commands = "`blumfeld recover quorum --execute`"
-    if not disk.exists(join(config.log_dirs[0], META_PROPERTIES)):  # That file identifies the voter.
-        commands = f"`blumfeld format --ignore-formatted --cluster-id {quote(cluster_id)}` and then {commands}"
     return (
-        f"Mount or restore {root}. If the metadata is lost, recreate the topics from their logs: run {commands}, with "
-        "this node's --data or configuration. If another broker or a backup has a copy of the metadata, pass it to "
-        "`recover quorum` with --metadata. For a container, replace `blumfeld` with "
+        f"Mount or restore {root}. If the metadata is lost, recreate the topics from their logs: run "
+        "`blumfeld recover quorum --execute` with this node's --data or configuration. If another broker or a backup "
+        "has a copy of the metadata, add it with --metadata. For a container, replace `blumfeld` with "
         f"`docker compose run --rm SERVICE`, and keep {root} on a volume"
     )

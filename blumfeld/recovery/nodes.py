@@ -13,7 +13,12 @@ from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, Voter
 from blumfeld.config.listeners import controllers_listener, is_wildcard_address, parse_listeners, parse_voters
 from blumfeld.env.disk import DiskBusy
 from blumfeld.node.errors import StartError
-from blumfeld.node.formatting import former_directory_id, metadata_directory, separate_metadata_root
+from blumfeld.node.formatting import (
+    former_directory_id,
+    metadata_directory,
+    separate_metadata_root,
+    write_meta_properties,
+)
 from blumfeld.node.plan import LOOPBACK
 from blumfeld.protocol.primitives import uuid_from_text
 from blumfeld.recovery.partition_logs import PartitionLog, live_logs, stray_logs
@@ -42,6 +47,7 @@ class StoppedNode:
         self.metadata_directory = metadata_directory(config)
         paths = [path.rstrip("/") for path in config.log_dirs]
         self.log_dirs = [path for path in paths if env.disk.exists(f"{path}/{checkpoint.META_PROPERTIES}")]
+        self._first_log_dir = paths[0]
         self.is_controller = "controller" in config.list("process.roles")
         self.is_broker = "broker" in config.list("process.roles")
         root = separate_metadata_root(config)
@@ -137,9 +143,23 @@ class StoppedNode:
         former = known.get(self.id)
         addresses = {} if former is None else {(end.name, end.port): end for end in former.endpoints}
         ends = [addresses.get((end.name, end.port), end) if is_wildcard_address(end.host) else end for end in ends]
-        directory_id = former_directory_id(self.env.disk, self.log_dirs[0]) or self.directory_ids[self.log_dirs[0]]
         unreachable = Endpoint(controllers_listener(self.config)[0], LOOPBACK, 0)
-        return Voter(ReplicaKey(self.id, directory_id), tuple(ends) or (unreachable,))
+        return Voter(ReplicaKey(self.id, self._voter_directory_id), tuple(ends) or (unreachable,))
+
+    @cached_property
+    def _voter_directory_id(self) -> bytes:
+        """The ID of the first log directory, which identifies a voter. A replaced directory gets a new one."""
+        first = self._first_log_dir
+        if first not in self.log_dirs:
+            return self.env.entropy.uuid()
+        return former_directory_id(self.env.disk, first) or self.directory_ids[first]
+
+    def format_first_directory(self) -> None:
+        """Give an unformatted first log directory the ID that `as_voter` has chosen."""
+        first = self._first_log_dir
+        if first not in self.log_dirs:
+            write_meta_properties(self.env.disk, first, self.cluster_id, self.id, self._voter_directory_id)
+            self._directories.append(first)
 
     @contextmanager
     def opened_logs(self, broker_epoch: int) -> Iterator[LogManager]:

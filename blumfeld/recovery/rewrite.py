@@ -69,6 +69,7 @@ def add_rewrite(
                     log.update_high_watermark(log.log_end_offset)  # it cannot advance below min.insync.replicas
             draft.clear_foreign_producers(logs)
 
+    repair.steps += [node.format_first_directory for node in nodes if node.id in voters.ids]
     repair.steps += [partial(write_metadata, node, position, image, voters) for node in nodes if node.id in voters.ids]
     repair.steps += [partial(recover_logs, node) for node in brokers.values()]
     repair.changes.append(

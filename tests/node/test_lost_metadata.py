@@ -34,7 +34,6 @@ OWN_VOTER, OTHER_VOTER = f"{OWN}:{'B' * 21}A", f"{OTHER}:{'C' * 21}A"
 JOINS = "controller.quorum.bootstrap.servers=127.0.0.1:2,127.0.0.1:3"
 STARTS = "starts"
 RECOVER = "run `blumfeld recover quorum --execute`"
-FORMAT_AND_RECOVER = "--cluster-id shop` and then `blumfeld recover quorum --execute`"
 
 
 @pytest.fixture
@@ -76,15 +75,15 @@ CASES = {
     "initial controllers": (LOGS, [f"blumfeld.initial.controllers={OWN_VOTER},{OTHER_VOTER}"], STARTS),
     "after recover rejoin": (FORMATTED | {f"/a/{SEGMENT}": b""}, [], STARTS),
     "a broker": (LOGS, ["process.roles=broker", "listeners=PLAINTEXT://127.0.0.1:1", JOINS], STARTS),
-    "a lost first disk": (LOGS, [], FORMAT_AND_RECOVER),
+    "a lost first disk": (LOGS, [], RECOVER),
     "logs on the third disk": (
         {"/b/meta.properties": IDENTITY, "/c/meta.properties": IDENTITY, "/c/t-0/log": b""},
         [],
         f"logs in /c, but no metadata in /a/{METADATA_DIRECTORY}",
     ),
-    "one static voter": (LOGS, [f"controller.quorum.voters={OWN}"], FORMAT_AND_RECOVER),
-    "its own bootstrap server": (LOGS, ["controller.quorum.bootstrap.servers=127.0.0.1:2"], FORMAT_AND_RECOVER),
-    "one initial controller": (LOGS, [f"blumfeld.initial.controllers={OWN_VOTER}"], FORMAT_AND_RECOVER),
+    "one static voter": (LOGS, [f"controller.quorum.voters={OWN}"], RECOVER),
+    "its own bootstrap server": (LOGS, ["controller.quorum.bootstrap.servers=127.0.0.1:2"], RECOVER),
+    "one initial controller": (LOGS, [f"blumfeld.initial.controllers={OWN_VOTER}"], RECOVER),
     "a deleted metadata log": (LOGS, ["log.dirs=/b"], RECOVER),
     "an emptied metadata log": (FORMATTED | {f"/a/{SEGMENT}": b""}, [f"controller.quorum.voters={OWN}"], RECOVER),
     "a lost metadata.log.dir": (FORMATTED, ["metadata.log.dir=/m"], RECOVER),
@@ -139,3 +138,20 @@ def test_a_refusal_writes_nothing_and_its_advice_restores_the_remaining_logs(tmp
         assert result.exit_code == 0, result.output
     with running(tmp_path, *options) as broker:
         assert {record.value for record in broker.kafka.consume("orders")} == remaining
+
+
+@pytest.mark.slow
+def test_one_repair_restores_a_node_whose_first_saved_directory_is_lost(tmp_path):
+    data = ["--data", str(tmp_path / "data")]
+    with running(tmp_path, *data, "--port", "0", "--set", f"log.dirs={tmp_path}/a,{tmp_path}/b") as broker:
+        broker.kafka.topic("orders", partitions=2)
+        for partition in range(2):
+            broker.kafka.produce("orders", f"orders-{partition}", partition=partition)
+    shutil.rmtree(tmp_path / "a")
+    [remaining] = tmp_path.glob("b/orders-*")
+
+    assert "`blumfeld recover quorum`" in failed_start_output(*data, "--port", "0")
+    result = CliRunner().invoke(cli, ["recover", "quorum", "--execute", *data])
+    assert result.exit_code == 0, result.output
+    with running(tmp_path, *data, "--port", "0") as broker:
+        assert [record.value for record in broker.kafka.consume("orders")] == [remaining.name.encode()]

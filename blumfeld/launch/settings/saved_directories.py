@@ -16,6 +16,7 @@ from blumfeld.storage.directories.checkpoint import RECOVERY_POINTS
 
 _LOGS = "log.dirs"
 _METADATA = "metadata.log.dir"
+_RECOVER = "If the metadata is lost, run `blumfeld recover quorum` to recreate the topics from their logs"
 
 
 def check_saved_directories(plan: Plan, changes: Settings, *, prefers_own: bool, grows: bool = False) -> None:
@@ -35,6 +36,8 @@ def check_saved_directories(plan: Plan, changes: Settings, *, prefers_own: bool,
         # The first directory has the metadata by default. While that survives, the node handles the loss of a disk.
         if all(stored_cluster_id(path) != plan.cluster_id for path in (log_dirs if roots else log_dirs[:1])):
             how = f"To start empty on purpose, give an unused path, or replace the setting with `--unset {_LOGS}`"
+            if any(stored_cluster_id(path) == plan.cluster_id for path in log_dirs):
+                how = f"{_RECOVER}. {how}"
             raise PlanError(f"{_describe_loss(_LOGS, log_dirs[0], own)}. {how}")
         if grows and log_dirs != [own]:
             raise PlanError(
@@ -47,8 +50,7 @@ def check_saved_directories(plan: Plan, changes: Settings, *, prefers_own: bool,
 
         has_run = any(os.path.exists(os.path.join(path, RECOVERY_POINTS)) for path in log_dirs or [own])
         if has_run and not os.path.exists(os.path.join(roots[0], METADATA_DIRECTORY)):
-            how = "If the metadata is lost, run `blumfeld recover quorum` to recreate the topics from their logs"
-            raise PlanError(f"{_describe_loss(_METADATA, roots[0], own)}. {how}")
+            raise PlanError(f"{_describe_loss(_METADATA, roots[0], own)}. {_RECOVER}")
 
 
 def lacks_saved_log_directory(plan: Plan) -> bool:
