@@ -28,6 +28,9 @@ from typing import IO, Final
 
 PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 DEFAULT_PIPE_BYTES: Final = 16 * PAGE_BYTES
+F_SETPIPE_SZ: Final = 1031
+F_GETPIPE_SZ: Final = 1032
+"""Python builds with old headers, such as some of conda's, lack these constants."""
 _SO_MEMINFO: Final = 55
 _MEMINFO: Final = struct.Struct("8xII4xI")
 """The fields `wmem_alloc`, `sndbuf` and `wmem_queued` of SO_MEMINFO."""
@@ -111,11 +114,11 @@ class Pipe(Output):
                 self._is_doubled = False
 
     def _size(self) -> int:
-        return fcntl.fcntl(self._descriptor, fcntl.F_GETPIPE_SZ)
+        return fcntl.fcntl(self._descriptor, F_GETPIPE_SZ)
 
     def _resize(self, size: int) -> bool:
         try:
-            fcntl.fcntl(self._descriptor, fcntl.F_SETPIPE_SZ, size)
+            fcntl.fcntl(self._descriptor, F_SETPIPE_SZ, size)
         except OSError:
             return False
         return True

@@ -46,7 +46,7 @@ def connect():
         else:
             reading, writing = os.pipe()
             if kind == "large pipe":
-                fcntl.fcntl(writing, fcntl.F_SETPIPE_SZ, 4 * linux_output.DEFAULT_PIPE_BYTES)
+                fcntl.fcntl(writing, linux_output.F_SETPIPE_SZ, 4 * linux_output.DEFAULT_PIPE_BYTES)
         os.set_blocking(reading, False)
         stack.callback(os.close, reading)
         return reading, stack.enter_context(os.fdopen(writing, "wb", buffering=0))
@@ -106,7 +106,7 @@ def test_a_pipe_holds_no_more_than_its_size_and_gets_that_size_back(connect):
         pass
     assert len(os.read(reading, 2 * size)) == size - size % 2500
     fill(sink, [bytes(2500)])
-    assert fcntl.fcntl(output, fcntl.F_GETPIPE_SZ) == size
+    assert fcntl.fcntl(output, linux_output.F_GETPIPE_SZ) == size
 
 
 def test_another_program_cannot_keep_a_doubled_pipe_for_itself(connect):
@@ -149,8 +149,14 @@ async def test_a_record_that_waits_for_room_finds_the_pipe_closed():
             await RecordWriter(sink).write([bytes(100)])
 
 
+@pytest.fixture(autouse=True)
+def python_built_with_old_headers(monkeypatch):
+    for name in ("F_GETPIPE_SZ", "F_SETPIPE_SZ"):
+        monkeypatch.delattr(fcntl, name, raising=False)
+
+
 def lock_as_another_command(output, lock_type):  # unlike a POSIX lock, this kind also conflicts within a process
-    fcntl.fcntl(output, fcntl.F_OFD_SETLK, struct.pack("hhqqi4x", lock_type, 0, 0, 0, 0))
+    fcntl.fcntl(output, getattr(fcntl, "F_OFD_SETLK", 37), struct.pack("hhqqi4x", lock_type, 0, 0, 0, 0))
 
 
 @pytest.fixture
