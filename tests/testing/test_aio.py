@@ -76,6 +76,15 @@ async def test_aio_calls_a_method_that_was_mocked_later(kafka):
         assert await aio.topics() == ["mocked"]
 
 
+# Following every import would check most of the source.
+MYPY_CONFIG = """
+[mypy]
+follow_imports = skip
+[mypy-blumfeld,blumfeld.testing,blumfeld.testing.aio,blumfeld.testing.kafka,blumfeld.testing.helpers.*]
+follow_imports = silent
+[mypy-blumfeld.client.consumer.consumer]
+follow_imports = silent
+"""
 TYPED_PROGRAM = """
 import asyncio
 from typing import assert_type
@@ -100,13 +109,13 @@ async def main(kafka: Shop) -> None:
 @pytest.mark.slow
 def test_mypy_knows_the_arguments_and_results_of_aio(tmp_path):
     """In strict mode, an ignore comment fails unless its line has that error."""
+    (tmp_path / "mypy.ini").write_text(MYPY_CONFIG)
     command = [
         sys.executable,
         "-m",
         "mypy",
-        "--config-file=",
+        f"--config-file={tmp_path / 'mypy.ini'}",
         "--strict",
-        "--follow-imports=silent",
         f"--cache-dir={tmp_path}",
         "-c",
         TYPED_PROGRAM,
