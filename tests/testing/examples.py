@@ -93,7 +93,7 @@ def assert_shows(shown: str, output: str) -> None:
     """Assert that a page shows this output, apart from line breaks, spacing, times and the lines omitted with `...`."""
 
     def words(text: str) -> str:
-        text = re.sub(r"\d+\.\d+ ?s\b|\d\d:\d\d:\d\d\.\d+", "TIME", text)
+        text = re.sub(r"\d+\.\d+ ?s\b( \(\d:\d\d:\d\d\))?|\d\d:\d\d:\d\d\.\d+", "TIME", text)
         return " ".join(re.sub(r"-{3,}", "---", text).split())
 
     parts = re.split(r"^ *\.\.\.$", shown, flags=re.MULTILINE)
