@@ -16,6 +16,7 @@ from typing import Any, Protocol
 from confluent_kafka import Consumer, KafkaException, Producer
 from kafka import KafkaConsumer as PythonConsumer
 from kafka import KafkaProducer as PythonProducer
+from kafka import TopicPartition
 from kafka.errors import KafkaError
 
 from tests.robustness.history import Ack, GroupHistory, History, ProducerHistory
@@ -179,6 +180,25 @@ class ConfluentProducer(_Sender):
             self.producing.failures.append(f"{left} records were not acknowledged within 90 s")
 
 
+def _ignore_older_leaders(cluster: Any) -> None:
+    """Make kafka-python ignore metadata with an older leader epoch, as Java's client does (KIP-320).
+
+    Otherwise its producer can return to a replaced leader, which lacks the last batch and rejects the next sequence.
+    """
+    update = cluster.update_metadata
+
+    def update_unless_older(response: Any) -> Any:
+        for topic in response.topics:
+            for partition in topic.partitions:
+                key = TopicPartition(topic.name, partition.partition_index)
+                known_epoch = cluster.leader_epoch_for_partition(key)
+                if known_epoch is not None and partition.leader_epoch < known_epoch:
+                    partition.leader_id, partition.leader_epoch = cluster.leader_for_partition(key), known_epoch
+        return update(response)
+
+    cluster.update_metadata = update_unless_older
+
+
 class KafkaPythonProducer(_Sender):
     """A kafka-python producer."""
 
@@ -198,6 +218,7 @@ class KafkaPythonProducer(_Sender):
             reconnect_backoff_max_ms=200,
             metadata_max_age_ms=2000,
         )
+        _ignore_older_leaders(self._producer._metadata)
 
     def send(self, partition: int, value: bytes) -> None:
         sending = self._producer.send(self.producing.topic, value, partition=partition)
