@@ -18,7 +18,7 @@ from blumfeld.protocol.messages.list_offsets import EARLIEST as EARLIEST
 from blumfeld.protocol.messages.list_offsets import LATEST as LATEST
 from blumfeld.protocol.offsets import list_offsets_request
 from blumfeld.protocol.primitives import ZERO_UUID
-from blumfeld.protocol.records import read_records
+from blumfeld.protocol.records import read_record_fields
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -290,7 +290,7 @@ def _decode_records(
 
 def _consumed_records(topic: str, partition: int, batch: RecordBatch) -> list[Consumed]:
     records: list[Consumed] = []
-    for fields in read_records(batch):
+    for fields in read_record_fields(batch):
         record: Any = object.__new__(_Unfrozen)
         record.topic, record.partition = topic, partition
         record.offset, record.timestamp, record.key, record.value, record.headers = fields
