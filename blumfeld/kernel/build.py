@@ -85,7 +85,8 @@ def compile_kernel(scratch: Path) -> list[Path]:
     (package.parent / "__init__.py").touch()
     (package / "__init__.py").touch()
     source = shutil.copyfile(_KERNEL / "source.py", package / f"{name}.py")
-    _run_mypyc(scratch, _OPTIMIZATION, f"blumfeld.kernel.{name}", _path(f"blumfeld.kernel.{name}"))
+    level = "1" if _OPTIMIZATION == "quick" else _OPTIMIZATION  # the loops gain nothing from a longer build
+    _run_mypyc(scratch, level, f"blumfeld.kernel.{name}", _path(f"blumfeld.kernel.{name}"))
     source.unlink()
     _run_python(scratch, f"import blumfeld.kernel.{name}")
     return sorted(package.glob(f"{name}*"))
