@@ -1,20 +1,21 @@
-"""Compares the compiled kernel with the interpreted one, and both with the record reader, on mutated batches."""
+"""Compares the compiled kernel with the interpreted one, and both with `record_oracle`, on mutated batches."""
 
 from __future__ import annotations
 
 import random
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
 from types import ModuleType
-from typing import Any
+from typing import Any, NamedTuple
 
 import blumfeld.kernel
-from blumfeld.protocol.batch import HEADER, HEADER_SIZE, CorruptBatch, RecordBatch
+from blumfeld.protocol.batch import APPEND_TIME_FLAG, HEADER, HEADER_SIZE, CorruptBatch, RecordBatch
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.protocol.primitives import encode_varint
-from blumfeld.protocol.records import Header, Record, build_batch, read_records
+from blumfeld.protocol.records import Header, Record, read_record_fields, read_records
+from tests.kernel import record_oracle
 
 EDGES = [sign * (2**bits + step) for bits in (0, 6, 13, 30, 31, 61, 62) for sign in (1, -1) for step in (-1, 0, 1)]
 EDGES += [2**63 - 1, -(2**63)]
@@ -36,20 +37,23 @@ def _field(rng: random.Random) -> bytes | None:
     return rng.choice((None, b"", b"a", b"b", b"c" * 63, b"d" * 64, rng.randbytes(rng.choice((3, 45, 300, 9000)))))
 
 
-def _payload(rng: random.Random) -> tuple[bytes, int]:
-    """Return the records of a valid or mutated batch, and their declared count."""
+def _records(rng: random.Random) -> list[Record]:
     count = 300 if rng.random() < 0.01 else rng.randint(1, 4)
-    records = [
+    return [
         Record(
             index if rng.random() < 0.9 else rng.choice(EDGES[:24]),
             rng.choice((0, index, rng.choice(EDGES))) if index else 0,
             _field(rng),
             _field(rng),
-            tuple(Header("h", _field(rng)) for _ in range(rng.choice((0, 0, 1, 3)))),
+            tuple(Header(rng.choice(("h", "", "thé", "h" * 64)), _field(rng)) for _ in range(rng.choice((0, 0, 1, 3)))),
         )
         for index in range(count)
     ]
-    data = bytearray(build_batch(records, last_offset=0)[HEADER_SIZE:])
+
+
+def _mutated_payload(rng: random.Random, records: list[Record]) -> tuple[bytes, int]:
+    """Return the payload of a valid or mutated batch, and its declared record count."""
+    data, count = bytearray(record_oracle.encode_records(records, 0, 0)), len(records)
     for _ in range(rng.choice((0, 1, 1, 3))):
         at = rng.randrange(min(len(data), rng.choice((12, 100, 10**6))) + 1)
         piece = rng.choice((b"", rng.randbytes(1), encode_varint(rng.choice(EDGES)), b"\xff" * rng.randint(1, 11)))
@@ -131,16 +135,58 @@ def _recovery_results(kernel: ModuleType, seed: int) -> list[Any]:
     return [plain.recover(iter(batches), 0), plain.next_offset, plain.end, plain.recent, indexed]
 
 
-def _read(data: bytes, count: int) -> list[Record] | None:
-    header = HEADER.pack(0, HEADER_SIZE - 12 + len(data), 0, 2, 0, 0, 0, 0, 0, -1, -1, -1, count)
+def _batch(data: bytes, count: int, offset: int = 0, timestamp: int = 0, append_time: int | None = None) -> RecordBatch:
+    size, flags = HEADER_SIZE - 12 + len(data), 0 if append_time is None else APPEND_TIME_FLAG
+    header = HEADER.pack(offset, size, 0, 2, 0, flags, 0, timestamp, append_time or 0, -1, -1, -1, count)
+    return RecordBatch(header + data)
+
+
+class Decoded(NamedTuple):
+    """The records that a parser has yielded, and whether an error followed them."""
+
+    records: list[Any]
+    is_corrupt: bool
+
+
+def _drain(records: Iterator[Any], error: type[Exception] = CorruptBatch) -> Decoded:
+    found: list[Any] = []
     try:
-        return list(read_records(RecordBatch(header + data)))
-    except CorruptBatch:
-        return None
+        found.extend(records)  # keeps those before an error
+    except error:
+        return Decoded(found, is_corrupt=True)
+    return Decoded(found, is_corrupt=False)
+
+
+def check_decoding(
+    kernel: ModuleType, data: bytes, count: int, offset: int = 0, timestamp: int = 0, append_time: int | None = None
+) -> Decoded:
+    """Assert that `kernel`, the source and both readers decode a payload as the oracle does. Return the result."""
+    batch = _batch(data, count, offset, timestamp, append_time)
+    expected = _drain(record_oracle.read_records(batch))
+    for read in (read_records, read_record_fields):
+        assert _drain(read(batch)) == expected, read.__name__
+    if 0 <= count <= len(data):  # the readers reject any other count before they call the kernel
+        for form in (kernel, source):
+            records = form.decode_records(data, count, offset, timestamp, append_time, Header)
+            assert _drain(records, ValueError) == expected, form.__name__
+    return expected
+
+
+def _check_encoding(kernel: ModuleType, records: list[Record], offset: int, timestamp: int) -> None:
+    """Assert that `kernel` and the source encode records as the oracle does, with the given bases."""
+    moved = [each._replace(offset=offset + each.offset, timestamp=timestamp + each.timestamp) for each in records]
+    outcome = _outcome(kernel.encode_records, moved, offset, timestamp)
+    assert outcome == _outcome(source.encode_records, moved, offset, timestamp)
+    assert outcome[0] == record_oracle.encode_records(moved, offset, timestamp)
+
+
+def _read(data: bytes, count: int) -> list[Record] | None:
+    records, is_corrupt = _drain(record_oracle.read_records(_batch(data, count)))
+    return None if is_corrupt else records
 
 
 def _check_against_reader(data: bytes, count: int, results: list[Any]) -> bool:
-    """Assert that the kernel accepts and summarizes a batch as `read_records` does. Return whether it is valid."""
+    """Assert that the kernel accepts and summarizes a batch as the oracle does. Return whether it is valid."""
     records = _read(data, count)
     assert (records is None) == isinstance(results[0], str)
     if records is None:
@@ -154,18 +200,25 @@ def _check_against_reader(data: bytes, count: int, results: list[Any]) -> bool:
 
 
 def compare(kernel: ModuleType, seed: int, batches: int) -> Counter[str]:
-    """Assert that `kernel` agrees with the source on `batches` inputs. Return the numbers of valid and invalid ones."""
+    """Assert that `kernel`, the source and the oracle agree on `batches` inputs. Count the valid and invalid ones."""
     rng = random.Random(seed)
     tally: Counter[str] = Counter()
     for number in range(batches):
-        data, count = _payload(rng)
+        records = _records(rng)
+        data, count = _mutated_payload(rng, records)
         numbers = rng.choices(EDGES, k=4)
-        results = _record_results(kernel, data, count, numbers)
-        where = f"seed {seed}, batch {number}"
-        assert results == _record_results(source, data, count, numbers), where
-        small = _small_batch_results(kernel, data, count, numbers)
-        assert small == _small_batch_results(source, data, count, numbers), where
-        assert _recovery_results(kernel, seed + number) == _recovery_results(source, seed + number), where
-        if count > 0:
-            tally["valid" if _check_against_reader(data, count, results) else "invalid"] += 1
+        offset, timestamp, append_time = rng.choices(EDGES, k=3)
+        try:
+            _check_encoding(kernel, records, offset, timestamp)
+            check_decoding(kernel, data, count, offset, timestamp, rng.choice((None, append_time)))
+            results = _record_results(kernel, data, count, numbers)
+            assert results == _record_results(source, data, count, numbers)
+            small = _small_batch_results(kernel, data, count, numbers)
+            assert small == _small_batch_results(source, data, count, numbers)
+            assert _recovery_results(kernel, seed + number) == _recovery_results(source, seed + number)
+            if count > 0:
+                tally["valid" if _check_against_reader(data, count, results) else "invalid"] += 1
+        except Exception as error:
+            error.add_note(f"seed {seed}, batch {number}")
+            raise
     return tally

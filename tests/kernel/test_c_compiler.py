@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import shutil
 import sys
+from importlib.util import module_from_spec
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from blumfeld.kernel import c_compiler
+from blumfeld.kernel import build, c_compiler
 from blumfeld.kernel.build import request_path_modules
 from blumfeld.kernel.c_compiler import MAX_BUNDLE_BYTES, is_gcc_or_clang, parallel_compile, plan
 
@@ -32,9 +33,23 @@ def test_the_quick_level_fully_optimizes_only_the_loops_and_the_runtime_library(
             assert bundle.flags == ([] if file in LOOPS + RUNTIME else ["-Og"]), file
 
 
-def test_the_kernel_of_the_plain_form_is_fully_optimized():
-    [bundle] = plan({"build/blumfeld/kernel/__native__compiled_0123abcd.c": 1}, "quick", can_bundle=True)
-    assert bundle.flags == []
+@pytest.mark.parametrize(
+    ("variable", "plain", "compiled"), [("", "1", "quick"), ("quick", "1", "quick"), ("0", "0", "0"), ("2", "2", "2")]
+)
+def test_the_level_of_each_form(variable, plain, compiled, tmp_path, monkeypatch):
+    monkeypatch.setenv("MYPYC_OPT_LEVEL", variable)
+    fresh = module_from_spec(build.__spec__)  # the variable is read at import
+    build.__spec__.loader.exec_module(fresh)
+    levels = []
+    fresh._run_mypyc = lambda _directory, level, *_: levels.append(level)
+    fresh._run_python = lambda *_: "{}"
+
+    fresh.compile_kernel(tmp_path / "plain")
+    assert levels.pop() == plain
+
+    fresh._PACKAGE = tmp_path / "plain" / "blumfeld"  # a small package is faster to copy
+    fresh.compile_request_path(tmp_path / "compiled", for_checkout=False)
+    assert levels.pop() == compiled
 
 
 @pytest.mark.parametrize("level", ["0", "1", "2", "3"])

@@ -27,7 +27,7 @@ def run_python(*arguments: str, cwd: Path | None = None, **variables: str) -> st
 
 
 @pytest.mark.slow
-def test_the_source_agrees_with_the_record_reader() -> None:
+def test_the_source_agrees_with_the_oracle() -> None:
     tally = compare(source, seed=1, batches=1000)
     assert min(tally["valid"], tally["invalid"]) > 200
 

@@ -397,8 +397,8 @@ def test_polls_do_not_decode_old_records_again(client, name, monkeypatch):
     client.produce(TOPIC, "tea", "cake")
     with client.transaction("commit") as transaction:
         transaction.commit_offsets("billing", {(TOPIC, 0): 1})
-    batches, read_records = [], consumer.read_records
-    monkeypatch.setattr(consumer, "read_records", lambda batch: batches.append(batch) or read_records(batch))
+    batches, read = [], consumer.read_record_fields
+    monkeypatch.setattr(consumer, "read_record_fields", lambda batch: batches.append(batch) or read(batch))
     with suppress(AssertionError, TimeoutError):
         WAITS[name](client)
     assert client.pauses == 20
