@@ -5,8 +5,10 @@ from __future__ import annotations
 import json
 import re
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from json.encoder import encode_basestring, encode_basestring_ascii
+from operator import attrgetter
 from string import Formatter
 from typing import Any, NamedTuple
 
@@ -34,6 +36,17 @@ PAYLOAD_NOTE = (
     "Use --json for the stored form."
 )
 _FORMAT_ERRORS = (LookupError, AttributeError, ValueError, TypeError, OverflowError, MemoryError)
+_Getter = Callable[[Consumed], object]
+_GETTERS: dict[str, _Getter] = {
+    "topic": attrgetter("topic"),
+    "partition": attrgetter("partition"),
+    "offset": attrgetter("offset"),
+    "timestamp": attrgetter("timestamp"),
+    "time": lambda record: iso_utc(record.timestamp) if record.timestamp >= 0 else None,
+    "key": lambda record: text(record.key),
+    "value": lambda record: text(record.value),
+    "headers": lambda record: {name: text(value) for name, value in record.headers},
+}
 
 
 class Template(NamedTuple):
@@ -42,12 +55,14 @@ class Template(NamedTuple):
     text: str
     ends_line: bool
     """Whether the template ends with an escaped newline, which replaces the default delimiter."""
+    getters: Sequence[tuple[str, _Getter]]
+    """The fields that the template names. The others are not computed."""
 
     def render(self, record: Consumed, null: str | None = None) -> str:
         """Format a record, with `null` for null fields. Raises ClickException if the template does not apply."""
-        fields = to_fields(record)
-        if "{time" in self.text:
-            fields["time"] = iso_utc(record.timestamp) if record.timestamp >= 0 else None
+        fields = {}
+        for name, get in self.getters:
+            fields[name] = get(record)
         if null is None or None not in fields.values():
             try:  # `suppress` would take longer than the formatting
                 return self.text.format_map(fields)  # much faster than a Formatter
@@ -101,7 +116,9 @@ def parse_template(given: str) -> Template:
         ) from error
     if "{" not in template and re.search("%[kopstT]", template):
         click.echo(f"--format prints % literally. Its fields are {FIELDS}.", err=True)
-    return Template(template, template.endswith("\n") and not given.endswith("\n"))
+    ends_line = template.endswith("\n") and not given.endswith("\n")
+    names = re.findall(r"\{(\w+)", template)
+    return Template(template, ends_line, [(name, get) for name, get in _GETTERS.items() if name in names])
 
 
 class RecordPrinter:
@@ -122,6 +139,7 @@ class RecordPrinter:
         is_text = end == LINE_END and not options.raw
         self._text_end, self._binary_end = ("\n", b"") if is_text else ("", self._encoder.binary(end))
         self._json = json.JSONEncoder(ensure_ascii=_needs_ascii()).encode
+        self._json_string = encode_basestring_ascii if _needs_ascii() else encode_basestring
 
     @property
     def printed(self) -> int:
@@ -193,14 +211,19 @@ class RecordPrinter:
 
     def _stored_json(self, record: Consumed) -> str:
         """Return what `render_json` does for a record that is not decoded, in a fraction of the time."""
-        fields, encode = to_fields(record), self._json
-        if "key_base64" in fields or "value_base64" in fields or "header_list" in fields:
-            return encode(fields)
-        key, value, headers = fields["key"], fields["value"], fields["headers"]
+        if record.headers and len(dict(record.headers)) < len(record.headers):  # a name repeats
+            return self._json(to_fields(record))
+        quote, headers = self._json_string, []
+        try:
+            key = "null" if record.key is None else quote(record.key.decode())
+            value = "null" if record.value is None else quote(record.value.decode())
+            for name, data in record.headers:
+                headers.append(f"{quote(name)}: {'null' if data is None else quote(data.decode())}")
+        except UnicodeDecodeError:
+            return self._json(to_fields(record))
         return (
-            f'{{"topic": {encode(record.topic)}, "partition": {record.partition}, "offset": {record.offset}, '
-            f'"timestamp": {record.timestamp}, "key": {"null" if key is None else encode(key)}, '
-            f'"value": {encode(value)}, "headers": {encode(headers) if headers else "{}"}}}'
+            f'{{"topic": {quote(record.topic)}, "partition": {record.partition}, "offset": {record.offset}, '
+            f'"timestamp": {record.timestamp}, "key": {key}, "value": {value}, "headers": {{{", ".join(headers)}}}}}'
         )
 
     def _render(self, record: Consumed, marked: Sequence[str]) -> str:

@@ -32,7 +32,9 @@ NOW_MS = 1_800_000_000_000
     ],
 )
 def test_format_converts_only_tabs_and_newlines(given, text, ends_line):
-    assert parse_template(given) == (text, ends_line)
+    template = parse_template(given)
+    assert template.text == text
+    assert template.ends_line == ends_line
 
 
 @pytest.mark.parametrize(

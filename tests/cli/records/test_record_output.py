@@ -25,6 +25,18 @@ def test_time(timestamp, expected):
     assert parse_template("{time} {timestamp}").render(record) == f"{expected} {timestamp}"
 
 
+@pytest.mark.parametrize(
+    ("given", "names"),
+    [
+        ("time {timestamp}", {"timestamp"}),
+        ("{time:.10} {key!r} {value[0]} {offset.real}", {"time", "key", "value", "offset"}),
+        ("{{{value:>{partition}}}}", {"value", "partition"}),
+    ],
+)
+def test_only_the_named_fields_are_computed(given, names):
+    assert dict(parse_template(given).getters).keys() == names
+
+
 @pytest.mark.parametrize(("null", "expected"), [("nil", "nil|nil|nil| nil|None|nil"), ("", "|||    |None|")])
 def test_the_text_for_null_replaces_only_null(null, expected):
     record = Consumed("orders", 0, 7, 0, None, b"None", ())

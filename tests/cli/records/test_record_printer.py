@@ -88,6 +88,14 @@ async def test_json_lines_equal_those_of_the_json_module(printer_with, encoding)
     assert output.writes == ["".join(lines).encode()]
 
 
+def test_a_template_has_the_fields_of_the_json_form():
+    given = "{topic!r} {partition} {offset} {timestamp} {key!r} {value!r} {headers}"
+    template = parse_template(given)
+    for parts in product(DATA, DATA, HEADERS):
+        record = Consumed("t", 1, 2, 3, *parts)
+        assert template.render(record) == given.format_map(to_fields(record))
+
+
 @pytest.mark.parametrize(
     ("options", "expected"),
     [
