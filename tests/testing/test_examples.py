@@ -144,6 +144,30 @@ def test_testing_guides_pass_as_one_suite(tmp_path: Path, reader_environment: di
     run_suite(tmp_path, {**reader_environment, "PYTEST_ADDOPTS": os.environ["PYTEST_ADDOPTS"]})
 
 
+TEST_OF_REPLACED_FIXTURE = """
+from confluent_kafka import Producer
+
+
+@pytest.mark.parametrize("order", ["tea", "coffee"])
+def test_each_test_has_an_empty_broker(bootstrap_servers, order):
+    offsets = []
+    producer = Producer({"bootstrap.servers": bootstrap_servers})
+    producer.produce("orders", order, on_delivery=lambda _, record: offsets.append(record.offset()))
+    producer.flush(30)
+    assert offsets == [0]
+"""
+
+
+@pytest.mark.slow
+def test_recipe_for_replacing_testcontainers(tmp_path: Path, reader_environment: dict[str, str]) -> None:
+    page = GUIDES / "containers.md"
+    (fixture,) = examples(page)
+    (setting,) = re.findall(r"`(kafka_isolation = .*?)`", page.read_text(encoding="utf-8"))
+    (tmp_path / "pyproject.toml").write_text(f"[tool.pytest.ini_options]\n{setting}\n")
+    (tmp_path / "test_orders.py").write_text(fixture + TEST_OF_REPLACED_FIXTURE)
+    run_suite(tmp_path, reader_environment)
+
+
 FAKE_DOCKER = """#!/bin/sh
 case $1 in
 run)
