@@ -1,6 +1,7 @@
 """Add the source's schemas to a clone, or warn that its encoded records lack them.
 
-Invariant: a `_schemas` that the user has not named never makes a clone fail.
+Invariant: a `_schemas` that the user has not named never makes a clone fail. It is copied only if a record needs it,
+because its subjects restrict the schemas that can be registered in the clone.
 """
 
 from __future__ import annotations
@@ -27,19 +28,18 @@ async def add_or_report_schemas(cluster: ClusterClient, seed: Seed, advice: str,
 
     `advice` says how to copy the schemas. It is printed only if the user can read them in the cluster.
     """
-    if not adds and not seed.uses_schemas:
+    if not seed.uses_schemas:
         return
     named = next((topic for topic in seed.topics if topic.name == SCHEMAS_TOPIC), None)
     try:
         schemas = named or await export_schemas(cluster)
     except (ClientError, NodeConnectionError) as error:
         cause = f"The user may not read the topic {SCHEMAS_TOPIC}" if is_denied(error) else f"Cannot read them: {error}"
-        explanation = f"{cause.removesuffix('.')}. Use the source's registry."
-        if not _report(seed, lambda _: True, explanation) and adds:
-            warn(f"no schemas were copied. {explanation}")
+        _report(seed, lambda _: True, f"{cause.removesuffix('.')}. Use the source's registry.")
         return
     known = replay_schemas(schemas.records) if schemas else {}
-    if named is None and schemas is not None and schemas.records:
+    is_needed = any(use.schema_id in known for topic in seed.topics for use in schema_uses(topic.records))
+    if named is None and schemas is not None and is_needed:
         if adds:
             seed.topics.append(schemas)
         else:
@@ -52,12 +52,11 @@ async def add_or_report_schemas(cluster: ClusterClient, seed: Seed, advice: str,
     )
 
 
-def _report(seed: Seed, is_affected: Callable[[SchemaUse], bool], explanation: str) -> bool:
-    """Warn of the topics that have an affected key or value, and return whether there are any."""
+def _report(seed: Seed, is_affected: Callable[[SchemaUse], bool], explanation: str) -> None:
+    """Warn of the topics that have an affected key or value."""
     names = [topic.name for topic in seed.topics if any(map(is_affected, schema_uses(topic.records)))]
     if names:
         warn(
             f"records of {first_names(names)} seem to have schema IDs, but their schemas were not copied, so another "
             f"registry can decode them wrongly. {explanation}"
         )
-    return bool(names)

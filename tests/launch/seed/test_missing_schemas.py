@@ -37,20 +37,24 @@ def cluster():
         (ADMIN, "-t values --records 1 --registry", 3, None),
         (ADMIN, "-t values -t _schemas --records 1 --registry", 3, None),
         (ADMIN, "-t values -t _schemas --records 1 --save file", 3, None),
-        (ADMIN, "-t _schemas --save file", 3, None),
+        (ADMIN, "-t _schemas --save file", 0, None),
+        (ADMIN, "-t _schemas --records 0 --save file", 0, None),
+        (ADMIN, "-t _schemas --records 1 --save file", 3, None),
+        (ADMIN, "-t pay -t integers --records 1 --registry", 0, None),
+        (ADMIN, "-t foreign -t values --records 1 --registry", 3, "lacks their IDs"),
         (ADMIN, "-t values --registry", 0, None),
         (ADMIN, "-t pay -t integers --records 1", 0, None),
         (ADMIN, "-t values --records 1", 0, "Add --registry"),
         (ADMIN, "-t keys --records 1 --save file", 0, "Add --topic _schemas"),
         (ADMIN, "-t headers --records 1 --save file", 0, "Add --topic _schemas"),
         (ADMIN, "--records 1 --save file", 0, "and a --topic for each other topic"),
-        (ADMIN, "-t foreign --records 1 --registry", 3, "lacks their IDs"),
-        (ADMIN, "-t _schemas --to $servers --save file", 3, "the target already has the topic _schemas"),
+        (ADMIN, "-t foreign --records 1 --registry", 0, "lacks their IDs"),
+        (ADMIN, "-t _schemas --records 1 --to $servers --save file", 3, "the target already has the topic _schemas"),
         (ADMIN, "-t keys --records 1 --to $servers --save file", 0, "If the target already has that topic"),
         (OPERATOR, "-t values --records 1 --registry", 0, "may not read the topic _schemas"),
-        (OPERATOR, "-t _schemas --save file", 0, "may not read the topic _schemas"),
+        (OPERATOR, "-t _schemas --save file", 0, None),
         (DEVELOPER, "-t values --records 1 --save file", 0, "may not read the topic _schemas"),
-        (DEVELOPER, "-t pay --records 1 --registry", 0, "no schemas were copied"),
+        (DEVELOPER, "-t pay --records 1 --registry", 0, None),
         (DEVELOPER, "-t pay --records 1 --save file", 0, None),
     ],
 )
@@ -62,7 +66,6 @@ def test_a_clone_has_all_schemas_or_warns(cluster, tmp_path, monkeypatch, user, 
     assert code == 0, errors
     copy = (started[0] if started else read_seed("file")).schemas_topic
     assert (len(copy.records) if copy else 0) == schemas
-    assert not (schemas and "use --records" in errors)
     if warning is None:
         assert "schema" not in errors
     else:
