@@ -175,10 +175,12 @@ def parse_encoding(name: str) -> str:
 @click.option(
     "--value-message",
     metavar="NAME",
-    help="Protobuf message type of the values.  [default: the first type in the schema]",
+    help="Protobuf message type of the values.  [default: an exported record's type, or the schema's first]",
 )
 @click.option(
-    "--key-message", metavar="NAME", help="Protobuf message type of the keys.  [default: the first type in the schema]"
+    "--key-message",
+    metavar="NAME",
+    help="Protobuf message type of the keys.  [default: an exported record's type, or the schema's first]",
 )
 @click.option(
     "--schema-header",
