@@ -53,6 +53,7 @@ _PURE = {
     "itertools",
     "json",
     "logging",
+    "operator",
     "re",
     "re2",
     "struct",
