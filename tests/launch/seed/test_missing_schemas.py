@@ -66,6 +66,7 @@ def test_a_clone_has_all_schemas_or_warns(cluster, tmp_path, monkeypatch, user, 
     assert code == 0, errors
     copy = (started[0] if started else read_seed("file")).schemas_topic
     assert (len(copy.records) if copy else 0) == schemas
+    assert not (schemas and "use --records" in errors)
     if warning is None:
         assert "schema" not in errors
     else:
