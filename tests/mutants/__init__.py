@@ -52,7 +52,15 @@ SUBJECTS = {
             "blumfeld/testing/helpers/polling.py",
             "blumfeld/testing/watching.py",
         ),
-        tests=("tests/sim/test_assertions.py", "tests/testing/test_matchers.py", "tests/testing/test_verdicts*.py"),
+        tests=(
+            "tests/sim/test_assertions.py",
+            "tests/testing/test_encoded_records.py",
+            "tests/testing/test_enum_members.py",
+            "tests/testing/test_final_checks.py",
+            "tests/testing/test_matchers.py",
+            "tests/testing/test_python_values.py",
+            "tests/testing/test_verdicts*.py",
+        ),
     ),
     "isolation": Subject(
         sources=(
