@@ -37,16 +37,15 @@ broker would wait for hundreds of iterations.
 """
 
 
-def write_parts(transport: asyncio.WriteTransport, parts: Sequence[Buffer]) -> None:
-    """Write several buffers to a transport with one system call.
+def parts_writer(transport: asyncio.WriteTransport) -> Callable[[Sequence[Buffer]], None]:
+    """Return a function that writes several buffers to a transport with one system call.
 
     uvloop does that without a copy. asyncio's own `writelines` is unsafe in many releases since Python 3.12: it does
     not pause the protocol, so its buffer has no limit (CVE-2024-12254), and it spins on an empty last part.
     """
     if type(transport).__module__ == "asyncio.selector_events":
-        transport.write(b"".join(parts))
-    else:
-        transport.writelines(parts)
+        return lambda parts: transport.write(b"".join(parts))
+    return transport.writelines
 
 
 class Listener(Protocol):

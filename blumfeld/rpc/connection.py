@@ -16,7 +16,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from blumfeld import __version__
-from blumfeld.env.net import write_parts
+from blumfeld.env.net import parts_writer
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.frame import decode_response, encode_request
 from blumfeld.protocol.keys import ApiKey
@@ -114,7 +114,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         correlation_id = self._next_correlation_id
         parts = encode_request(type(request).KEY, version, correlation_id, self._client_id, request)
         self._next_correlation_id = (correlation_id + 1) % CORRELATION_IDS
-        write_parts(transport, parts)
+        write_parts = parts_writer(transport)
+        write_parts(parts)
         return correlation_id
 
     def _on_timeout(self, key: ApiKey, timeout_s: float) -> None:

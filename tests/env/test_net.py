@@ -10,7 +10,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from blumfeld.env.environment import Env
-from blumfeld.env.net import SERVERS_PER_SOCKET, RealNetwork, write_parts
+from blumfeld.env.net import SERVERS_PER_SOCKET, RealNetwork, parts_writer
 from blumfeld.node.ports import free_port
 
 
@@ -212,7 +212,7 @@ async def test_written_parts_pause_the_writer_if_needed_and_drain(parts, is_paus
     ours, theirs = socket.socketpair()
     protocol = Mock(asyncio.Protocol)
     transport, _ = await asyncio.get_running_loop().create_connection(lambda: protocol, sock=ours)
-    write_parts(transport, parts)
+    parts_writer(transport)(parts)
     transport.close()
     assert protocol.pause_writing.called == is_paused
     reader, writer = await asyncio.open_connection(sock=theirs)

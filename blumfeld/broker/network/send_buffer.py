@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.env.net import write_parts
+from blumfeld.env.net import parts_writer
 from blumfeld.storage.segment.file_slice import FileSlice
 
 if TYPE_CHECKING:
@@ -47,11 +47,13 @@ class SendBuffer:
         "_parts",
         "_sent_callbacks",
         "_transport",
+        "_write_parts",
         "is_full",
     )
 
     def __init__(self, transport: asyncio.WriteTransport, on_writable: Callable[[], None]) -> None:
         self._transport = transport
+        self._write_parts = parts_writer(transport)
         self._on_writable = on_writable
         self._parts: list[Buffer] = []
         self._bytes = 0
@@ -93,7 +95,7 @@ class SendBuffer:
             if not is_plain and (self._is_streaming or any(isinstance(part, FileSlice) for part in parts)):
                 self._write_to_stream(parts)
             else:
-                write_parts(self._transport, parts)
+                self._write_parts(parts)
         if self._sent_callbacks:
             self._run_sent_callbacks()
 

@@ -19,7 +19,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from blumfeld.env.net import write_parts
+from blumfeld.env.net import parts_writer
 from blumfeld.security.principal import ANONYMOUS
 from blumfeld.security.tls.failures import HANDSHAKE_ABORTED
 
@@ -225,7 +225,8 @@ class TlsTransport(asyncio.BufferedProtocol, asyncio.Transport):
         for at in range(0, len(view), RECORD_BYTES):
             encrypt(view[at : at + RECORD_BYTES])
             records.append(outgoing.read())
-        write_parts(self._socket, records)
+        write_parts = parts_writer(self._socket)
+        write_parts(records)
 
     def writelines(self, list_of_data: Iterable[Buffer]) -> None:
         self.write(b"".join(list_of_data))
