@@ -37,6 +37,16 @@ def schema_uses(records: Iterable[Message], parts: Iterable[str] = PARTS) -> Ite
                 yield SchemaUse(position, frame.schema_id, may_be_integer)
 
 
+def is_mode_record(record: Message) -> bool:
+    """Return whether a record of `_schemas` sets or removes a mode, such as READONLY."""
+    from blumfeld.registry.records import MODE, Key
+
+    try:
+        return Key.decode(record.key or b"").keytype == MODE
+    except ValueError:
+        return False
+
+
 def replay_schemas(records: Iterable[Message]) -> CopiedSchemas:
     """Return the schemas that a registry would serve with these records in its topic."""
     from blumfeld.registry.records import Record

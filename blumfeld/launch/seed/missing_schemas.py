@@ -1,7 +1,8 @@
 """Add the source's schemas to a clone, or warn that its encoded records lack them.
 
 Invariant: a `_schemas` that the user has not named never makes a clone fail. It is copied only if a record needs it,
-because its subjects restrict the schemas that can be registered in the clone.
+because its subjects restrict the schemas that can be registered in the clone. Its modes are left out, because they
+can forbid every registration.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from typing import TYPE_CHECKING
 from blumfeld.client.admin.gap_list import first_names
 from blumfeld.client.errors import ClientError, NodeConnectionError, is_denied
 from blumfeld.env.printable import warn
-from blumfeld.launch.seed.copied_schemas import replay_schemas, schema_uses
+from blumfeld.launch.seed.copied_schemas import is_mode_record, replay_schemas, schema_uses
 from blumfeld.launch.seed.export import export_schemas
 from blumfeld.registry import SCHEMAS_TOPIC
 
@@ -41,6 +42,7 @@ async def add_or_report_schemas(cluster: ClusterClient, seed: Seed, advice: str,
     is_needed = any(use.schema_id in known for topic in seed.topics for use in schema_uses(topic.records))
     if named is None and schemas is not None and is_needed:
         if adds:
+            schemas.records = [record for record in schemas.records if not is_mode_record(record)]
             seed.topics.append(schemas)
         else:
             _report(seed, lambda use: use.schema_id in known, advice)

@@ -6,6 +6,7 @@ from blumfeld.cli.commands import up
 from blumfeld.client.admin.acls import Operation, ResourceType
 from blumfeld.launch.seed.missing_schemas import add_or_report_schemas
 from blumfeld.launch.seed.seed_file import apply_seed, read_seed
+from blumfeld.registry.records import CONFIG, MODE, subject_record
 from tests.helpers.limited_rights import ADMIN, DEVELOPER, OPERATOR, limited_rights
 from tests.helpers.schema_copies import stored_schema
 from tests.helpers.simulated_kafka import simulated_kafka
@@ -71,6 +72,21 @@ def test_a_clone_has_all_schemas_or_warns(cluster, tmp_path, monkeypatch, user, 
         assert "schema" not in errors
     else:
         assert warning in errors
+
+
+@pytest.mark.parametrize("is_named", [False, True], ids=["added", "named"])
+def test_the_modes_of_the_source_are_copied_only_if_its_topic_is_named(is_named):
+    modes = [subject_record(MODE, "", {"mode": "READONLY"}), subject_record(MODE, "s1", {"mode": "IMPORT"})]
+    config = subject_record(CONFIG, "s1", {"compatibilityLevel": "NONE"})
+    *mode_records, config_record = [{"key": key.decode(), "value": value.decode()} for key, value in (*modes, config)]
+    others = [*RECORDS["_schemas"], config_record, {"key": "malformed", "value": ""}]
+    source = {"_schemas": {"partitions": 1, "records": mode_records + others}}
+    seed = read_seed({"topics": {"keys": {"records": RECORDS["keys"]}, **(source if is_named else {})}})
+    with simulated_kafka() as kafka:
+        kafka.universe.run(apply_seed(kafka._cluster, read_seed({"topics": source})))
+        kafka.universe.run(add_or_report_schemas(kafka._cluster, seed, "advice", adds=True))
+    expected = mode_records + others if is_named else others
+    assert [record.key.decode() for record in seed.schemas_topic.records] == [record["key"] for record in expected]
 
 
 def test_a_source_without_the_topic_gets_no_advice_to_copy_it(capsys):
