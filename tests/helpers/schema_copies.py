@@ -3,7 +3,7 @@
 import json
 
 
-def stored_schema(subject, schema_id, text):
-    key = {"keytype": "SCHEMA", "subject": subject, "version": 1, "magic": 1}
-    value = {"subject": subject, "version": 1, "id": schema_id, "schema": text, "deleted": False}
+def stored_schema(subject, schema_id, text, version=1):
+    key = {"keytype": "SCHEMA", "subject": subject, "version": version, "magic": 1}
+    value = {"subject": subject, "version": version, "id": schema_id, "schema": text, "deleted": False}
     return {"key": json.dumps(key), "value": json.dumps(value)}

@@ -98,6 +98,7 @@ SUBJECTS = {
             "tests/config/test_known_properties.py",
             "tests/env/platform/test_linux_output.py",
             "tests/launch/**/test_*.py",
+            "tests/schemas/test_message_types.py",
             *READER_TESTS,
         ),
     ),

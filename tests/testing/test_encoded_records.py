@@ -145,6 +145,10 @@ def test_the_note_costs_no_call_of_the_predicate(client, orders, notes):
         ([(10**12).to_bytes(8)], (5).to_bytes(8), ""),
         ([(5).to_bytes(8)], (10**12).to_bytes(8), ""),
         ([b"tea"], "coffee", ""),
+        ([b"tea", PLAIN_PROTOBUF], Method(name="o-2"), ""),
+        ([b"tea"], IsOneOf({"name": "o-1"}, "coffee"), ""),
+        ([b"\xff"], "tea", "every value is binary"),
+        ([b""], {"name": "o-1"}, ""),
         ([None], {"name": "o-1"}, ""),
         ([], {"name": "o-1"}, ""),
     ],
@@ -177,3 +181,31 @@ def test_bytes_that_no_encoded_key_can_equal_are_noted(client, notes, place_of_i
         client.produce(topic, None, key=b"\x06ana", headers={"__key_schema_id": prefix})
     client.assert_not_produced(topic, None, key=unwanted.replace(b"ID", prefix), timeout=0)
     assert_note(notes, note)
+
+
+@pytest.mark.parametrize("unwanted", ["ben", lambda value: value == "ben"])
+def test_a_pattern_for_decoded_data_gets_no_note_if_the_records_have_a_schema(client, notes, unwanted):
+    client.assert_not_produced(topic_with(client, '"string"', "ana"), unwanted, decode=True, timeout=0)
+    assert notes == []
+
+
+@pytest.mark.parametrize(("part", "decode"), [("value", False), ("key", False), ("key", True)])
+def test_a_predicate_that_sees_every_encoding_gets_no_note(client, notes, part, decode):
+    topic = client.topic()
+    client.produce(topic, PLAIN_PROTOBUF, key=PLAIN_PROTOBUF)
+    client.assert_not_produced(topic, **{part: lambda _: False}, decode=decode, timeout=0)
+    assert notes == []
+
+
+def test_one_record_that_could_equal_the_bytes_prevents_the_note(client, notes):
+    topic = topic_with(client, '"string"', "ana")
+    prefix = client.consume(topic)[0].key[:5]
+    client.produce(topic, None, key=b"\x06ana", headers={"__key_schema_id": prefix})
+    client.assert_not_produced(topic, key=b"\x06ben", timeout=0)
+    assert notes == []
+
+
+def test_a_predicate_sees_every_entry_of_a_map(client):
+    topic = topic_with(client, PROTO3, {"by_sku": {"tea": {}, "coffee": {"cups": 2}}})
+    lines = argument_of_predicate(client, topic)["by_sku"]
+    assert {sku: line["cups"] for sku, line in lines.items()} == {"tea": 0, "coffee": 2}

@@ -11,8 +11,9 @@ from confluent_kafka import Consumer, KafkaException, Producer
 
 from blumfeld.client.errors import RequestFailed
 from blumfeld.testing import Clients, Cluster, ErrorCode, Kafka, OpenTransaction, SchemaRegistry, unique_name
-from blumfeld.testing.helpers import arguments
+from blumfeld.testing.helpers import arguments, notices
 from blumfeld.testing.helpers.enums import accepts_enums, without_enums
+from blumfeld.testing.helpers.owners import Kind, Owner, owners
 from blumfeld.testing.simulation import World, simulated
 from tests.helpers.simulated_kafka import simulated_kafka
 
@@ -247,3 +248,30 @@ def test_faults_and_requests_with_a_generator_of_apis(kafka_cluster):
     requests = cluster.requests(api=iter(["produce"]), client_id=own, topic=member(topic))
     assert {request.api for request in requests} == {"PRODUCE"}
     assert [error for request in requests for error in request.errors] == ["NOT_LEADER_OR_FOLLOWER"] * 6
+
+
+GROUP = KINDS["mixin"]("billing")
+
+
+@pytest.mark.parametrize(
+    ("commits", "asked", "is_noted"),
+    [
+        ([], GROUP, False),
+        ([("Name.MEMBER", 1)], GROUP, True),
+        ([("Name.MEMBER", 1)], "billing", False),
+        ([("Name.MEMBER", 1), ("billing", 1)], GROUP, False),
+        ([(GROUP, 1), ("billing", 2)], GROUP, False),
+        ([(GROUP, 1), ("Name.MEMBER", 2)], GROUP, True),
+    ],
+)
+def test_offsets_that_only_the_other_spelling_of_a_group_has_are_noted(monkeypatch, commits, asked, is_noted):
+    notes = []
+    monkeypatch.setattr(notices, "test_note_takers", [notes.append])
+    with simulated_kafka() as client, owners.running(Owner(Kind.TEST)) as test, test.cleanup:
+        topic = client.topic()
+        for group, offset in commits:
+            with client.transaction() as transaction:
+                transaction.commit_offsets(group, {(topic, 0): offset})
+        client.committed(asked)
+    assert len(notes) == is_noted
+    assert all("group.id to Name.MEMBER.value" in note for note in notes)

@@ -2,12 +2,15 @@
 
 import re
 from contextlib import closing
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from blumfeld.client.admin.reassignments import alter_reassignments
 from blumfeld.client.admin.rebalancing import wait_for_metadata
 from blumfeld.client.admin.topology import TopicPartition
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.protocol.errors import ErrorCode
 from blumfeld.testing.simulation.cluster import SimulatedCluster
 from blumfeld.testing.simulation.universe import Universe
 from tests.cli.simulated_records import Commands
@@ -53,3 +56,25 @@ def test_decommission_names_each_broker_that_it_waits_for_and_its_advice_ends_th
     assert advised == [f"decommission {broker} --replication-factor 1 --execute" for broker in (2, 3)]
     for words in (*map(str.split, advised), command):
         assert f"Broker {words[1]} is unregistered" in cli.run(*words).err
+
+
+@pytest.mark.parametrize(
+    ("flag", "is_denied", "topics", "warns"),
+    [
+        ("--under-replicated-partitions", False, ["orders"], False),
+        ("--under-replicated-partitions", True, ["bills", "orders", "refunds"], True),
+        ("--unavailable-partitions", True, [], False),
+    ],
+)
+def test_a_growing_topic_is_listed_only_if_the_reassignments_are_unknown(
+    cli, monkeypatch, flag, is_denied, topics, warns
+):
+    for name in "audit", "bills", "refunds":
+        cli.kafka.universe.run(cli.client.create_topic(name, 2, 1))
+    reassign(cli, {TopicPartition(name, index): (1, 2) for name in ("bills", "refunds") for index in (0, 1)})
+    if is_denied:
+        response = Mock(error_code=ErrorCode.CLUSTER_AUTHORIZATION_FAILED, error_message=None, topics=[])
+        monkeypatch.setattr(ClusterClient, "controller", AsyncMock(return_value=response))
+    result = cli.run("kafka-topics", "--bootstrap-server", cli.kafka.bootstrap_servers, "--list", flag)
+    assert result.out.split() == topics
+    assert ("count as regular replicas" in result.err) == warns

@@ -15,6 +15,8 @@ import pytest
 from click.testing import CliRunner
 
 from blumfeld.cli.commands import clone, up
+from blumfeld.cli.servers.up_options import UpOptions
+from blumfeld.cli.servers.up_plan import load_seed
 from blumfeld.launch.seed.seed_file import Seed, read_seed
 
 ACL = "ann --cluster"
@@ -183,3 +185,28 @@ def test_a_saved_file_keeps_its_links_and_its_mode(run):
     _, files = run("source.invalid:1 --save soft")
     assert files == {"file": [ACL], "hard": [ACL], "soft": [ACL]}
     assert Path("file").stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="needs a named pipe")
+def test_a_signal_ends_the_wait_for_the_reader_of_a_pipe(run, interrupt, monkeypatch):
+    def wait_for_reader(*_):
+        interrupt()
+        opened.append("pipe")
+        return io.BytesIO()
+
+    opened = []
+    os.mkfifo("pipe")
+    monkeypatch.setattr(clone, "open", wait_for_reader, raising=False)
+    assert CliRunner().invoke(clone.command, "source.invalid:1 --save pipe").exit_code != 0
+    assert not opened, "the signal was delayed"
+
+
+def test_a_new_cluster_does_not_report_the_missing_schemas_again(run, monkeypatch):
+    def start(**options):
+        _, seed = load_seed(UpOptions(*map(options.get, UpOptions._fields)))
+        seeds.append(seed)
+
+    seeds = []
+    monkeypatch.setattr(up.command, "callback", start)
+    run("source.invalid:1")
+    assert seeds[0].has_reported_missing_schemas

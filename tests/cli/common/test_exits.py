@@ -149,3 +149,20 @@ def test_a_follower_ends_with_its_reader_unless_it_is_in_a_group(cli, monkeypatc
 
     result = cli.run(*line.split(), topic, "--bootstrap-server", cli.kafka.bootstrap_servers, meanwhile=close_pipe)
     assert result.code == 0 or not ends
+
+
+@pytest.mark.parametrize(
+    ("number", "own_code", "code"),
+    [(errno.ENOSPC, None, 1), (errno.ENOSPC, 0, 1), (errno.ENOSPC, 3, 3), (errno.EPIPE, 0, 0)],
+)
+def test_a_failure_of_the_last_flush_fails_a_successful_command_unless_the_reader_has_left(number, own_code, code):
+    def command():
+        if own_code is not None:
+            sys.exit(own_code)
+
+    with open(os.devnull, "wb") as null, pytest.MonkeyPatch.context() as patch:
+        flush = Mock(side_effect=OSError(number, "failed"))
+        patch.setattr(sys, "stdout", Mock(isatty=lambda: False, fileno=null.fileno, flush=flush))
+        with pytest.raises(SystemExit) as end, ending_process():
+            command()
+    assert end.value.code == code

@@ -11,6 +11,7 @@ from blumfeld.schemas.serde import Serde
 from blumfeld.schemas.wire_format import write_schema_id
 from blumfeld.testing import Cluster
 from tests.cli.shell import blumfeld
+from tests.cli.simulated_records import REGISTRY_URL, simulated_commands
 from tests.schemas.memory_registry import MemoryRegistry
 
 LATEST_ID = 1
@@ -66,3 +67,18 @@ def test_an_export_of_another_registry_gets_advice_that_works():
     assert warned.returncode == 0
     assert "belongs to people-value" in warned.stderr
     assert not advised.stderr
+
+
+def test_a_key_is_checked_after_a_value_that_needs_no_lookup(capsys):
+    encoder = Serde(MemoryRegistry('"int"')).encoder(LATEST_ID)
+    message = Message(write_schema_id(LATEST_ID) + b"\2", key=write_schema_id(7) + b"\2")
+    SubjectCheck(Lookups(["orders-value"]), "orders").check(message, {"value": encoder, "key": encoder})
+    assert "belongs to orders-value and not to orders-key" in capsys.readouterr().err
+
+
+def test_produce_warns_of_an_unknown_id_and_sends_the_record_unchanged():
+    with simulated_commands() as cli:
+        topic = cli.topic(schemas=['"int"'])
+        result = cli.run("produce", topic, "--json", "--registry", REGISTRY_URL, stdin=b'{"value_base64": "AAAAAAcC"}')
+        assert [record.value for record in cli.kafka.consume(topic)] == [write_schema_id(7) + b"\2"]
+    assert "ID 7, which belongs to no subject" in result.err

@@ -93,8 +93,21 @@ def test_a_protobuf_value_keeps_its_message_type(serde):
         ("t", decoded(UNKNOWN) | {"value": {"age": 3}}, f"does not match Avro schema {LATEST}"),
         ("t", raw(UNKNOWN) | {"value_schema_id": UNKNOWN}, f"has no schema {UNKNOWN}"),
         ("new", decoded(UNKNOWN), "add the subject new-value"),
+        ("t", decoded(OLDER) | {"value": {"age": 3}}, f"does not match Avro schema {OLDER}"),
     ],
 )
 def test_an_input_that_no_schema_can_encode_is_refused(serde, topic, fields, error):
     with pytest.raises(click.BadParameter, match=error):
         encode(serde, fields, topic)
+
+
+@pytest.mark.parametrize(
+    ("topic", "schema_id", "warns"),
+    [("t", KEY, False), ("t", OTHER, True), ("new", OTHER, True), ("new", UNKNOWN, False)],
+)
+def test_a_binary_key_is_kept_with_a_warning_if_it_has_the_id_of_another_subject(
+    serde, capsys, topic, schema_id, warns
+):
+    key = write_schema_id(schema_id) + b"\0"
+    assert encode(serde, {"value": None, "key_base64": b64encode(key).decode()}, topic).key == key
+    assert ("the service may misread it" in capsys.readouterr().err) == warns

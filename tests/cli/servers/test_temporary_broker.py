@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from blumfeld.cli.servers.temporary_broker import UpProcess
+from blumfeld.cli.servers.temporary_broker import UpProcess, show_variable_warnings
 from blumfeld.node.ready_file import PROGRESS_MARKER, Ready, ReadyBroker
 
 
@@ -55,3 +55,12 @@ def test_a_restarted_broker_keeps_its_port(create, has_free_port, end):
         assert broker.is_stopped_on_request
     assert create.call_args.args == (["up", "--shared-variables", "--tls", *["--port", "7001"] * has_free_port],)
     assert (create.return_value.start.call_count, getattr(create.return_value, end).call_count) == (3, 3)
+
+
+def test_each_warning_about_variables_is_shown_once_for_all_starts(tmp_path, capsys):
+    log, shown = tmp_path / "log", set()
+    warnings = "Warning: The test brokers apply A\nWarning: The test brokers ignore B\n"
+    log.write_text(f"Starting\n{warnings}Warning: something else\n")
+    for expected in warnings, "":
+        show_variable_warnings(str(log), shown)
+        assert capsys.readouterr().err == expected

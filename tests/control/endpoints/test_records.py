@@ -5,10 +5,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from blumfeld.control.endpoints.records import remove_records
+from blumfeld.control.endpoints.records import list_end_offsets, remove_records
 from blumfeld.control.node import BadRequest
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.primitives import uuid_to_text
+from tests.helpers.simulated_broker import simulated_broker
 
 TOPIC_ID = b"t" * 16
 EARLIER = 1
@@ -44,3 +45,11 @@ async def test_only_a_leader_deletes_and_no_consumer_skips_its_future_records(
 async def test_a_controller_only_node_rejects_the_request():
     with pytest.raises(BadRequest, match="controller-only node: send this request to a broker"):
         await remove_records(Mock(broker=None), offsets={})
+
+
+def test_only_a_broker_lists_end_offsets():
+    with simulated_broker({}) as broker:
+        broker.run(broker.create_topics("orders"))
+        listed = broker.run(list_end_offsets(Mock(broker=broker.components)))
+        assert "orders" in [topic["name"] for topic in listed]
+        assert broker.run(list_end_offsets(Mock(broker=None))) == []

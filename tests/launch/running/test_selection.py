@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import socket
+from unittest.mock import Mock
 
+import psutil
 import pytest
 
 from blumfeld.env.disk import RealDisk
@@ -111,3 +113,18 @@ def test_the_ipv6_loopback_selects_a_running_node_only_if_it_listens_there(
         if owner is None:
             listener.close()
         assert str(outcome(find_by_address, [("::1", port)])).startswith(expected)
+
+
+@pytest.mark.parametrize("used", [HOST, "::1"])
+def test_another_process_at_any_address_of_a_name_is_reported(machine, ports, monkeypatch, used):
+    monkeypatch.setattr(selection, "local_hosts", lambda _: {HOST, "::1"})
+    monkeypatch.setattr(selection, "is_in_use", lambda host, _: host == used)
+    assert outcome(find_by_address, [("localhost", 1)]) == "not recorded: localhost:1 belongs to another process"
+
+
+@pytest.mark.parametrize(("port", "listens"), [(1, False), (2, True), (3, True), (4, False)])
+def test_a_node_has_the_address_of_each_listening_socket(monkeypatch, port, listens):
+    states = {1: psutil.CONN_ESTABLISHED, 2: psutil.CONN_LISTEN, 3: psutil.CONN_LISTEN}
+    sockets = Mock(return_value=[Mock(status=state, laddr=("::1", each)) for each, state in states.items()])
+    monkeypatch.setattr(psutil, "Process", lambda _: Mock(net_connections=sockets, connections=sockets))
+    assert selection._listens_at(7, ("::1", port)) == listens

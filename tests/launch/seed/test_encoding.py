@@ -6,11 +6,12 @@ import pytest
 
 from blumfeld.launch.seed.encoding import SeedEncoder
 from blumfeld.launch.seed.schemas import register_schemas
-from blumfeld.launch.seed.seed_file import SeedError, read_seed
+from blumfeld.launch.seed.seed_file import SeedError, apply_seed, read_seed
 from blumfeld.schemas.registry_client import RegistryError
 from blumfeld.schemas.wire_format import write_schema_id
 from tests.helpers.schema_copies import stored_schema
 from tests.helpers.simulated_kafka import simulated_kafka
+from tests.schemas.memory_registry import MemoryRegistry
 
 SCHEMAS = {
     "t-value": [{"schema": '"int"'}, {"schema": '"long"'}],
@@ -97,3 +98,54 @@ def test_a_failing_registry_stops_only_a_seed_that_has_schemas(client, monkeypat
 def test_a_decoded_export_is_refused_with_advice_for_seeds():
     with pytest.raises(SeedError, match="consume --json --no-registry"):
         read_seed({"topics": {"t": {"records": [{"value": 3, "value_schema_id": 1}]}}})
+
+
+def encode_values(client, values, *, topic="t", copied=()):
+    """Return the loaded values of a seed's second topic, and the warnings."""
+    records = [{"value": value and value.decode()} for value in values]
+    topics = {"_schemas": {"records": list(copied)}, topic: {"records": records}}
+    seed, warnings = read_seed({"schemas": SCHEMAS, "topics": topics}), []
+    _, loaded = SeedEncoder(client, seed, warnings.append).encode(seed.topics)
+    return [record.value for record in loaded.records], warnings
+
+
+def test_each_record_is_kept_or_encoded_on_its_own(client):
+    kept = [None, OTHER + b"\1", OLDER + b"\2", LATEST + b"\4"]
+    values, warnings = encode_values(client, [*kept, b"3", b"4"], copied=[stored_schema("other", 4, '"boolean"')])
+    assert values == [*kept, LATEST + b"\6", LATEST + b"\x08"]
+    assert warnings == []
+
+
+@pytest.mark.parametrize(
+    ("topic", "values", "expected"),
+    [
+        ("t", [LATEST + b"\6", LATEST, OLDER], "keeps topics.t.records[1].value unchanged"),
+        ("no-subject", [b"tea", OTHER, KEY], "has 2 value(s)"),
+        ("no-subject", [b"tea", OTHER, KEY], "In records[1], the data has the schema ID 4, which does not belong"),
+        ("no-subject", [UNKNOWN + b"abc", UNKNOWN + b"no integer"], "has 2 value(s)"),
+    ],
+)
+def test_one_warning_covers_all_records_of_a_topic(client, topic, values, expected):
+    loaded, (warning,) = encode_values(client, values, topic=topic)
+    assert loaded == values
+    assert expected in warning
+
+
+@pytest.mark.parametrize(
+    ("value", "cause"),
+    [
+        (b"tea", "not valid JSON"),
+        (OTHER + b"\1", "does not belong to the subject t-value"),
+        (UNKNOWN + b"\1", "Use a new cluster"),
+    ],
+)
+def test_a_refusal_names_the_record_and_its_cause(client, value, cause):
+    with pytest.raises(ValueError, match=rf"topics\.t\.records\[1\]\.value: .*{cause}"):
+        encode_values(client, [b"3", value], copied=[stored_schema("t-value", 5, '"null"')])
+
+
+def test_a_seed_writes_the_encoded_records():
+    seed = read_seed({"schemas": {"orders-value": {"schema": '"int"'}}, "topics": {"orders": {"records": ["3"]}}})
+    with simulated_kafka() as kafka:
+        kafka.universe.run(apply_seed(kafka._cluster, seed, registry=MemoryRegistry('"int"')))
+        assert [record.value for record in kafka.consume("orders")] == [write_schema_id(1) + b"\6"]

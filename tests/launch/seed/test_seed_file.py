@@ -6,14 +6,16 @@ import json
 import sys
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from kafka import KafkaConsumer
 
 from blumfeld.client.producing import Message
-from blumfeld.launch.seed.seed_file import SeedError, read_seed
+from blumfeld.launch.seed.seed_file import SeedError, apply_seed_at, read_seed
 from blumfeld.testing import Cluster, Kafka, RequestFailed
 from tests.cli.shell import blumfeld
+from tests.helpers.schema_copies import stored_schema
 
 YAML = """\
 # what the shop begins with
@@ -130,3 +132,50 @@ def test_kafka_fixture_seeds_topics_once_and_rejects_users(kafka: Kafka) -> None
     kafka.assert_produced("seeded", "a tea", times=1)
     with pytest.raises(ValueError, match="when a cluster is created"):
         kafka.seed({"users": {"alice": "secret"}})
+
+
+SEEDS = {
+    "plain": {"topics": {"a": {"records": ["tea"]}, "_schemas": {}}},
+    "encoded": {"topics": {"a": {}, "b": {"records": ["tea", "\0\0\0\0\1\6"]}}},
+    "schemas": {"schemas": {"a-value": {"schema": '"int"'}}},
+    "copy": {"topics": {name: {"records": [stored_schema("a-value", 1, '"int"')]} for name in ("a", "_schemas")}},
+}
+
+
+@pytest.fixture
+def steps(monkeypatch):
+    """Fakes of the steps of `apply_seed_at`, which then contacts no cluster."""
+    steps = AsyncMock(apply_seed=AsyncMock(return_value=[]))
+    monkeypatch.setattr("blumfeld.client.cluster.ClusterClient", Mock(return_value=AsyncMock()))
+    monkeypatch.setattr("blumfeld.launch.seed.schemas.load_schemas", steps.load_schemas)
+    monkeypatch.setattr("blumfeld.launch.seed.seed_file.apply_seed", steps.apply_seed)
+    return steps
+
+
+@pytest.mark.parametrize(
+    ("seed", "has_registry", "loads_schemas", "uses_registry"),
+    [
+        ("plain", True, False, False),
+        ("encoded", True, False, True),
+        ("encoded", False, False, False),
+        ("schemas", True, True, True),
+        ("copy", True, True, True),
+        ("copy", False, True, False),
+    ],
+)
+async def test_a_start_uses_the_registry_only_for_schemas(steps, seed, has_registry, loads_schemas, uses_registry):
+    await apply_seed_at("unused.invalid:1", read_seed(SEEDS[seed]), {}, Mock() if has_registry else None)
+    options = steps.apply_seed.call_args.kwargs
+    assert steps.load_schemas.called == loads_schemas
+    assert (options["registry"] is not None) == uses_registry
+    assert options["undo_failure"], "a corrected seed would skip a partly written topic"
+
+
+@pytest.mark.parametrize(
+    ("is_filled", "created", "skipped"),
+    [(True, ["a"], []), (True, [], ["a"]), (False, ["a"], ["_schemas"]), (False, [], ["a, _schemas"])],
+)
+async def test_a_start_names_the_topics_whose_records_it_has_skipped(steps, caplog, is_filled, created, skipped):
+    steps.load_schemas.return_value, steps.apply_seed.return_value = is_filled, created
+    await apply_seed_at("unused.invalid:1", read_seed(SEEDS["copy"]), {})
+    assert [message.rpartition(": ")[2] for message in caplog.messages] == skipped

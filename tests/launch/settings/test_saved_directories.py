@@ -15,6 +15,7 @@ from blumfeld.launch.settings.planning import StartOptions, saved_plan
 from blumfeld.launch.settings.resolution import resolve
 from blumfeld.node.formatting import format_directory
 from blumfeld.node.plan import PlanError
+from blumfeld.storage.directories.checkpoint import RECOVERY_POINTS
 from blumfeld.testing import Cluster
 from tests.launch.brokers import contents, failed_start_output, running
 
@@ -145,3 +146,21 @@ def test_the_documented_backup_is_restored_without_the_live_directory(tmp_path, 
         blumfeld("recover", "copy", "--data", "shop-restored", "--execute")
     assert served(tmp_path, "--data", "shop-restored", "--unset", "log.dirs") == [b"tea"]
     assert contents(tmp_path / "DISK") == live
+
+
+@pytest.mark.parametrize(("lost", "can_recover"), [(["DISK"], True), (["DISK", "second"], False)])
+def test_a_recovery_is_advised_only_if_a_log_directory_remains(lost, can_recover):
+    start(settings=("log.dirs=DISK,second",))
+    shutil.copytree("DISK", "second")  # only a running node formats its other directories
+    for directory in lost:
+        shutil.rmtree(directory)
+    with pytest.raises(PlanError, match="To start empty on purpose") as refusal:
+        start()
+    assert ("`blumfeld recover quorum`" in str(refusal.value)) == can_recover
+
+
+def test_a_node_that_has_run_does_not_start_without_its_metadata_directory():
+    start(settings=("metadata.log.dir=DISK",))
+    Path("shop/1", RECOVERY_POINTS).touch()
+    with pytest.raises(PlanError, match=r"the saved metadata\.log\.dir .*`blumfeld recover quorum`"):
+        start()

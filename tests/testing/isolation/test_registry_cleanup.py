@@ -7,6 +7,7 @@ import pytest
 from blumfeld.client.errors import RequestFailed
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.registry import SCHEMAS_TOPIC
+from blumfeld.registry.records import CONFIG, DELETE_SUBJECT, SCHEMA, Key
 from blumfeld.testing.isolation import MODES, TOPICS, registry_cleanup
 from blumfeld.testing.isolation.mode import Circumstances
 from blumfeld.testing.kafka import Kafka, connection_of
@@ -111,3 +112,24 @@ def test_only_a_topic_that_the_registry_has_just_created_is_no_error(suite, monk
     code = ErrorCode.POLICY_VIOLATION
     with pytest.raises(RequestFailed, match="POLICY_VIOLATION"):
         registry_cleanup.restore(suite.kafka, [])
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "subjects"),
+    [
+        (Key(SCHEMA, "b", 1).encode(), "{}", {"a", "b"}),
+        (Key(SCHEMA, "a", 1).encode(), None, set()),
+        (Key(DELETE_SUBJECT, "a").encode(), "{}", set()),
+        (Key(CONFIG, "a").encode(), None, {"a"}),
+        (Key(CONFIG, "b").encode(), "{}", {"a"}),
+        (None, "malformed", {"a"}),
+    ],
+    ids=["schema", "tombstone", "deletion", "removed config", "config", "malformed"],
+)
+def test_the_history_learns_which_subjects_exist(suite, monkeypatch, key, value, subjects):
+    suite.state.registry, history = Mock(), Mock()
+    monkeypatch.setattr(registry_cleanup, "history_of", lambda _: history)
+    suite.raw.produce(SCHEMAS_TOPIC, "{}", key=Key(SCHEMA, "a", 1).encode())
+    suite.raw.produce(SCHEMAS_TOPIC, value, key=key)
+    registry_cleanup.save(suite.kafka)
+    history.on_listed.assert_called_once_with(subjects)

@@ -251,3 +251,7 @@ def test_group_becomes_stable_if_a_topic_is_deleted_during_its_initialization(wo
     assert ada.assignment == {"users": [0, 1]}
     epoch = ada.epoch
     assert ada.heartbeat().ok().member_epoch == epoch
+
+
+def test_state_that_is_initialized_for_a_missing_group_is_not_recorded(world: GroupHarness) -> None:
+    assert not world.machine.share.mark_initialized("deleted", {}).records
