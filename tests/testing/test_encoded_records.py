@@ -9,6 +9,7 @@ from dirty_equals import IsOneOf
 from google.protobuf.api_pb2 import Method
 
 from blumfeld.testing.helpers import notices
+from blumfeld.testing.helpers.matching.protobuf import register_with_yaml
 from tests.helpers.protobuf_defaults import ORDER, PROTO2, PROTO3
 from tests.helpers.simulated_kafka import simulated_kafka
 
@@ -89,6 +90,7 @@ def test_an_argument_can_be_copied(client, orders):
 
 @pytest.mark.parametrize("dump", [yaml.safe_dump, yaml.dump])
 def test_an_argument_is_dumped_like_a_plain_dict(client, orders, dump):
+    register_with_yaml.cache_clear()  # as in the first assertion of a process
     assert dump(argument_of_predicate(client, orders)) == dump(ORDER)
 
 
@@ -209,3 +211,16 @@ def test_a_predicate_sees_every_entry_of_a_map(client):
     topic = topic_with(client, PROTO3, {"by_sku": {"tea": {}, "coffee": {"cups": 2}}})
     lines = argument_of_predicate(client, topic)["by_sku"]
     assert {sku: line["cups"] for sku, line in lines.items()} == {"tea": 0, "coffee": 2}
+
+
+def test_a_predicate_sees_well_known_types_as_they_are_decoded(client):
+    topic = topic_with(client, PROTO3, {"at": "2020-01-02T03:04:05Z", "limit": 7, "free": {"fields": 1}})
+    (record,) = client.consume(topic, decode=True)
+    assert argument_of_predicate(client, topic) == record.value
+
+
+def test_without_a_registry_any_bytes_may_fit_a_schema_id_in_a_header(notes):
+    with simulated_kafka() as client:
+        client.produce("users", b"\x06ana", headers={"__value_schema_id": (1).to_bytes(5)})
+        client.assert_not_produced("users", b"ben", timeout=0)
+    assert notes == []

@@ -82,3 +82,10 @@ def test_produce_warns_of_an_unknown_id_and_sends_the_record_unchanged():
         result = cli.run("produce", topic, "--json", "--registry", REGISTRY_URL, stdin=b'{"value_base64": "AAAAAAcC"}')
         assert [record.value for record in cli.kafka.consume(topic)] == [write_schema_id(7) + b"\2"]
     assert "ID 7, which belongs to no subject" in result.err
+
+
+def test_a_soft_deleted_version_still_belongs_to_its_subject(capsys):
+    registry, encoders = Lookups(None), {"value": Serde(MemoryRegistry('"int"')).encoder(LATEST_ID)}
+    registry.request = lambda *_, deleted=False: ["orders-value"] if deleted else []
+    SubjectCheck(registry, "orders").check(Message(write_schema_id(7) + b"\2"), encoders)
+    assert capsys.readouterr().err == ""

@@ -128,3 +128,13 @@ def test_a_node_has_the_address_of_each_listening_socket(monkeypatch, port, list
     sockets = Mock(return_value=[Mock(status=state, laddr=("::1", each)) for each, state in states.items()])
     monkeypatch.setattr(psutil, "Process", lambda _: Mock(net_connections=sockets, connections=sockets))
     assert selection._listens_at(7, ("::1", port)) == listens
+
+
+@pytest.mark.parametrize(("asked", "expected"), [(HOST, "four"), ("::1", "six")])
+def test_stopped_clusters_with_one_port_are_selected_by_their_own_hosts(machine, ports, monkeypatch, asked, expected):
+    for module in "clusters", "selection":
+        monkeypatch.setattr(f"blumfeld.launch.running.{module}.bind_error", lambda *_: None)
+    for key, host in ("four 7", HOST), ("six 8", "::1"):
+        monkeypatch.setattr("tests.launch.running.fake_records.HOST", host)
+        machine.kill(machine.save(machine.node(key, ports={1: 1})).process)
+    assert outcome(find_by_address, [(asked, 1)]) == expected

@@ -149,3 +149,13 @@ def test_a_seed_writes_the_encoded_records():
     with simulated_kafka() as kafka:
         kafka.universe.run(apply_seed(kafka._cluster, seed, registry=MemoryRegistry('"int"')))
         assert [record.value for record in kafka.consume("orders")] == [write_schema_id(1) + b"\6"]
+
+
+@pytest.mark.parametrize("truncated", [0, 1, 2])
+def test_values_that_lose_precision_cause_one_warning(caplog, truncated):
+    schema = '{"type": "long", "logicalType": "timestamp-millis"}'
+    records = ['"2020-01-02T03:04:05.123Z"', *['"2020-01-02T03:04:05.123456Z"'] * truncated]
+    seed = read_seed({"schemas": {"orders-value": {"schema": schema}}, "topics": {"orders": {"records": records}}})
+    SeedEncoder(MemoryRegistry(schema), seed, pytest.fail).encode(seed.topics)
+    assert len(caplog.messages) == bool(truncated)
+    assert caplog.text.endswith(" more\n") == (truncated > 1)

@@ -75,6 +75,7 @@ def test_partitions_share_a_fetch_and_topics_share_their_offset_lookups():
 
 @pytest.mark.parametrize("shares_lookups", [True, False])
 def test_only_an_open_transaction_causes_a_warning(monkeypatch, capsys, shares_lookups):
+    monkeypatch.setattr(export, "TOPICS_PER_OFFSET_LOOKUP", 2)
     if not shares_lookups:
         monkeypatch.setattr(export, "by_leader", lambda _: {})
     with simulated_kafka() as kafka:

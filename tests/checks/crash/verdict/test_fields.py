@@ -1,4 +1,4 @@
-"""Tests how a field is compared if some clean records omit it as a Protobuf default."""
+"""Tests how a field is compared if some clean records lack it, or omit it as a Protobuf default."""
 
 import pytest
 
@@ -37,3 +37,13 @@ def test_what_is_compared_of_an_omitted_zero_and_a_stored_seven(runs, zero, seve
     assert fields.compared(result(0)).get("value.n") == zero
     assert fields.compared(result(7)).get("value.n") == seven
     assert fields.compared(result(0))["value.state"] == "done"
+
+
+@pytest.mark.parametrize("varying_run", [None, 0, 1])
+def test_a_new_field_is_compared_only_if_all_clean_runs_have_the_same_paths(varying_run):
+    usual = {"state": "done"}
+    runs = [[usual, usual | {"note": "slow"} if run == varying_run else usual] for run in range(2)]
+    effects = [[Effect(effect("results", value), OWNERS[index]) for index, value in enumerate(run)] for run in runs]
+    compared = Fields(effects, INPUTS, NOW_S).compared(effect("results", usual | {"new": 1}))
+    assert "value.state" in compared
+    assert ("value.new" in compared) == (varying_run is None)
