@@ -18,6 +18,7 @@ RECORDS = {
     "keys": [{"key": ID + "\0", "value": None}],
     "headers": [{"value": "\0", "headers": {"__value_schema_id": ID}}],
     "foreign": ["\0\0\0\0\7\0"],
+    "mixed": ["\0\0\0\0\7\0", ID + "\0"],
     "integers": ["\0\0\1abcde"],
 }
 
@@ -43,6 +44,7 @@ def cluster():
         (ADMIN, "-t _schemas --records 1 --save file", 3, None),
         (ADMIN, "-t pay -t integers --records 1 --registry", 0, None),
         (ADMIN, "-t foreign -t values --records 1 --registry", 3, "lacks their IDs"),
+        (ADMIN, "-t mixed --records 2 --registry", 3, "lacks their IDs"),
         (ADMIN, "-t values --registry", 0, None),
         (ADMIN, "-t pay -t integers --records 1", 0, None),
         (ADMIN, "-t values --records 1", 0, "Add --registry"),
