@@ -1,7 +1,7 @@
 """Detects dead broker processes by probing a broker's listener when its heartbeat connection closes.
 
 A closed connection alone proves nothing. A refused connection does, because it shows that the host is up and no process
-is listening.
+is listening. The address must lead to the broker, though: `localhost` leads to the controller's own host.
 
 Invariant: every probe task is cancelled when the controller resigns.
 """
@@ -13,7 +13,10 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.config.listeners import is_loopback
+
 if TYPE_CHECKING:
+    from blumfeld.cluster.metadata.cluster import BrokerRegistration, Endpoint
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.env.environment import Env
 
@@ -30,6 +33,8 @@ class LivenessProbe:
     Args:
         env: Provides the network.
         image: Returns the current metadata image.
+        inter_broker_listener: The name of the inter-broker listener, if this node is also a broker.
+        is_on_loopback: Whether the controller advertises only loopback addresses, so that all brokers share its host.
         disconnected: Called with the broker ID when a broker's last heartbeat connection closes.
         unreachable: Called with the broker ID when a broker's listener refuses a connection.
     """
@@ -39,11 +44,15 @@ class LivenessProbe:
         env: Env,
         image: Callable[[], MetadataImage],
         *,
+        inter_broker_listener: str | None,
+        is_on_loopback: bool,
         disconnected: Callable[[int], None],
         unreachable: Callable[[int], None],
     ) -> None:
         self._env = env
         self._image = image
+        self._inter_broker_listener = inter_broker_listener
+        self._is_on_loopback = is_on_loopback
         self._disconnected = disconnected
         self._unreachable = unreachable
         self._connections: dict[int, int] = {}
@@ -64,7 +73,7 @@ class LivenessProbe:
             self.probe(broker_id)
 
     def probe(self, broker_id: int) -> None:
-        """Start testing whether the broker's first registered listener accepts connections.
+        """Start testing whether the broker accepts connections.
 
         Do nothing if such a probe is already running for the broker.
         """
@@ -84,6 +93,15 @@ class LivenessProbe:
         if self._probes:
             await asyncio.wait(list(self._probes.values()))
 
+    def _endpoint_of(self, broker: BrokerRegistration) -> Endpoint | None:
+        """Return a listener whose address leads from this host to the broker, or None if there is none."""
+        if self._inter_broker_listener is not None:
+            return broker.listeners.get(self._inter_broker_listener)
+        for endpoint in broker.listeners.values():
+            if self._is_on_loopback or not is_loopback(endpoint.host):
+                return endpoint
+        return None
+
     async def _probe(self, broker_id: int) -> None:
         from blumfeld.rpc.node_client import Refused, probe  # A single node never needs this import.
 
@@ -92,7 +110,7 @@ class LivenessProbe:
             broker = self._image().cluster.brokers.get(broker_id)
             if broker is None or broker_id in self._connections.values():
                 return
-            endpoint = next(iter(broker.listeners.values()), None)
+            endpoint = self._endpoint_of(broker)
             if endpoint is None:
                 return
             if isinstance(await probe(self._env, endpoint.host, endpoint.port), Refused):

@@ -39,6 +39,7 @@ from blumfeld.cluster.metadata.image import MetadataImage
 from blumfeld.cluster.metadata.versions import encode_record
 from blumfeld.cluster.raft.listener import BatchTooLargeError
 from blumfeld.concurrency.executor import run_in_thread
+from blumfeld.config.listeners import is_loopback
 from blumfeld.env.shielding import shield
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
@@ -153,7 +154,12 @@ class QuorumController:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_deadline = 0.0
         self._liveness_probe = LivenessProbe(
-            env, self._current_image, disconnected=self._broker_disconnected, unreachable=self.broker_unreachable
+            env,
+            self._current_image,
+            inter_broker_listener=settings.inter_broker_listener,
+            is_on_loopback=registration is None or all(is_loopback(end.host) for end in registration.listeners),
+            disconnected=self._broker_disconnected,
+            unreachable=self.broker_unreachable,
         )
 
     # Public interface

@@ -69,6 +69,8 @@ class ControllerSettings(NamedTuple):
     """The quorum's kraft.version. At level 0, the voters are configured statically."""
     disk_ignores_case: bool = False
     """Whether this node's log directories cannot hold two topics whose names differ only in case."""
+    inter_broker_listener: str | None = None
+    """The name of the inter-broker listener, if this node is also a broker."""
 
     @property
     def defers_min_isr(self) -> bool:
