@@ -3,6 +3,9 @@
 The system resolver cannot be interrupted and can block for half a minute if a DNS server does not respond. Each lookup
 therefore runs in its own daemon thread, because the event loop's executor threads would delay process exit.
 
+A slow lookup can outlast the connection attempt that started it, so its result is kept for the next attempts. The
+results of other lookups are not kept, because a restarted container can have a new address.
+
 Invariant: at most one lookup per name is in flight, so repeated connection attempts to a peer use one thread.
 """
 
@@ -19,6 +22,9 @@ from blumfeld.env.shielding import shield
 from blumfeld.env.threads import run_in_daemon_thread
 
 DISCARD_PORT = 9
+SLOW_LOOKUP_S = 1.0
+SLOW_RESULT_TTL_S = 30.0
+"""How long the result of a slow lookup is kept. Apache Kafka's JVM keeps every result for this long."""
 _Result: TypeAlias = Any
 _Work: TypeAlias = Callable[[str], _Result]
 
@@ -30,10 +36,10 @@ class UnknownHost(OSError):
 class Resolver:
     """An asynchronous host name resolver that shares concurrent lookups of the same name."""
 
-    __slots__ = ("_in_flight",)
+    __slots__ = ("_lookups",)
 
     def __init__(self) -> None:
-        self._in_flight: dict[tuple[_Work, str], asyncio.Future[_Result]] = {}
+        self._lookups: dict[tuple[_Work, str], asyncio.Future[_Result]] = {}
 
     async def addresses(self, host: str) -> list[str]:
         """Return the IP addresses of a host in order of preference. An IP address resolves to itself.
@@ -63,15 +69,23 @@ class Resolver:
     async def _look_up(self, work: _Work, host: str) -> _Result:
         loop = asyncio.get_running_loop()
         key = (work, host)
-        future = self._in_flight.get(key)
+        future = self._lookups.get(key)
         if future is None or future.get_loop() is not loop:
-            future = self._in_flight[key] = run_in_daemon_thread(partial(_run, work, host), f"look up {host}")
-            future.add_done_callback(lambda done: self._done(key, done))
+            future = self._lookups[key] = run_in_daemon_thread(partial(_run, work, host), f"look up {host}")
+            future.add_done_callback(partial(self._done, key, loop.time()))
         return await shield(future, expected=(OSError, UnicodeError))
 
-    def _done(self, key: tuple[_Work, str], done: asyncio.Future[_Result]) -> None:
-        if self._in_flight.get(key) is done:
-            del self._in_flight[key]
+    def _done(self, key: tuple[_Work, str], started_s: float, done: asyncio.Future[_Result]) -> None:
+        loop = done.get_loop()
+        has_succeeded = not done.cancelled() and done.exception() is None
+        if has_succeeded and loop.time() - started_s >= SLOW_LOOKUP_S:
+            loop.call_later(SLOW_RESULT_TTL_S, self._discard, key, done)
+        else:
+            self._discard(key, done)
+
+    def _discard(self, key: tuple[_Work, str], done: asyncio.Future[_Result]) -> None:
+        if self._lookups.get(key) is done:
+            del self._lookups[key]
 
 
 def is_ip_address(host: str) -> bool:
