@@ -80,7 +80,7 @@ class ManualClock:
 class AdjustableClock:
     """A broker clock that a test can freeze and advance. `monotonic()` keeps running normally."""
 
-    __slots__ = ("_ahead_ms", "_base", "_elapsed_ahead", "_frozen", "monotonic")
+    __slots__ = ("_ahead_ms", "_base", "_elapsed_ahead", "_frozen", "monotonic", "stepped_ms")
 
     def __init__(self, base: Clock | None = None) -> None:
         self._base: Clock = base if base is not None else SystemClock()
@@ -88,6 +88,8 @@ class AdjustableClock:
         self._ahead_ms = 0
         self._elapsed_ahead = 0.0
         self._frozen: tuple[int, float] | None = None
+        self.stepped_ms = 0
+        """The sum of the steps by which `freeze` and `unfreeze` have moved the wall clock, which `elapsed` omits."""
 
     @property
     def ahead_ms(self) -> int:
@@ -106,7 +108,9 @@ class AdjustableClock:
 
     def freeze(self, at_ms: int | None = None) -> None:
         """Freeze the clock at the wall-clock time `at_ms`, or at the current time if `at_ms` is None."""
-        self._frozen = (self.time_ms() if at_ms is None else at_ms, self.elapsed())
+        before_ms = self.time_ms()
+        self._frozen = (before_ms if at_ms is None else at_ms, self.elapsed())
+        self.stepped_ms += self.time_ms() - before_ms
 
     def advance(self, seconds: float = 0.0, *, ms: int = 0) -> None:
         """Advance the clock by `seconds` plus `ms`. Raise ValueError if the sum is negative."""
@@ -121,5 +125,6 @@ class AdjustableClock:
 
     def unfreeze(self) -> None:
         """Unfreeze the clock and reset the wall-clock time to that of the underlying clock."""
+        self.stepped_ms -= self.ahead_ms
         self._elapsed_ahead = self.elapsed() - self.monotonic()
         self._frozen, self._ahead_ms = None, 0

@@ -263,7 +263,7 @@ class Maintenance:
     def _clean(self, now_ms: int) -> None:
         """Continue the running round, or start one on a log that is not a coordinator's."""
         cleaner = self.cleaner
-        if not cleaner.needs_poll(now_ms):
+        if not cleaner.needs_poll():
             return
         # The logs of coordinators would always be the dirtiest. They are started separately, so that others get a turn.
         logs = (log for log in self._configured_logs() if log.topic not in INTERNAL_TOPICS)

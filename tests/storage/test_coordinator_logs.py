@@ -222,7 +222,7 @@ def test_no_periodic_job_stalls_after_the_clock_is_set_back(broker, clock):
     write_history(compacted)
     write_history(retained)
     append(retained, build_batch([Record(0, real_ms, b"key", b"")], producer_id=3, producer_epoch=0, base_sequence=0))
-    idle(broker)
+    idle(broker, seconds=15)  # log.cleaner.backoff.ms
     broker.advance(10 * MINUTE_MS)
 
     done = {

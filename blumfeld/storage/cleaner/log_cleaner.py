@@ -23,7 +23,7 @@ from sys import float_info
 from typing import TYPE_CHECKING
 
 from blumfeld.env.disk import room_advice
-from blumfeld.storage.schedule import is_due
+from blumfeld.storage.schedule import interval_time_ms, is_due
 
 if TYPE_CHECKING:
     from blumfeld.config.kafka_config import Config
@@ -135,23 +135,24 @@ class LogCleaner:
         """Return whether the given log is being compacted."""
         return self._log is log
 
-    def needs_poll(self, now_ms: int) -> bool:
+    def needs_poll(self) -> bool:
         """Return whether the cleaner needs to be polled now.
 
         That is the case while a log is being compacted, and when it is time to look for a log to compact.
         """
         since_ms = self._idle_since_ms
-        return self.busy or (self._enabled and (since_ms is None or is_due(now_ms, since_ms, self._backoff_ms)))
+        is_search_due = since_ms is None or is_due(interval_time_ms(self._clock), since_ms, self._backoff_ms)
+        return self.busy or (self._enabled and is_search_due)
 
     def poll(self, logs: Iterable[Log], now_ms: int, on_step: Callable[[], None] | None = None) -> None:
         """Continue the running compaction, or start one if a log needs it.
 
         `on_step` is called in the cleaner thread each time that thread finishes a piece of work.
         """
-        if not self.needs_poll(now_ms):
+        if not self.needs_poll():
             return
         if self._steps is None:
-            self._idle_since_ms = None if self._start_next(logs, now_ms, on_step) else now_ms
+            self._idle_since_ms = None if self._start_next(logs, now_ms, on_step) else interval_time_ms(self._clock)
         elif self._step is not None and self._step.done():
             self._advance(on_step)
 

@@ -57,3 +57,14 @@ async def test_followers_of_an_idle_partition_delete_what_the_leader_has_expired
     leader.host.clock.jump(MONTH_S)
     await until(lambda: all(replica(follower).log.size == 0 for follower in followers), interval_s=0.1)
     assert [replica(follower).log_start_offset for follower in followers] == [100, 100]
+
+
+@simulated(brokers=1)
+async def test_leader_keeps_the_records_if_its_clock_is_wrong_between_two_checks(world):
+    await world.topic("orders")
+    await world.produce("orders", *VALUES, key="customer")
+    (leader,) = world.brokers.values()
+    for seconds in (MONTH_S, -MONTH_S):
+        leader.host.clock.jump(seconds)
+        await asyncio.sleep(2)
+    assert [record.value for record in await world.consume("orders")] == VALUES

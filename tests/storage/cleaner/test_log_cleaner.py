@@ -28,7 +28,7 @@ class CleanerHarness:
         self.histories = histories
         self.clock = histories[0].clock
         self.waiting: list[tuple[Callable[[], object], Future[object]]] = []
-        self.cleaner = LogCleaner(load(settings=settings), SystemClock(), self._submit)
+        self.cleaner = LogCleaner(load(settings=settings), self.clock, self._submit)
 
     def _submit(self, step: Callable[[], object]) -> Future[object]:
         future: Future[object] = Future()
