@@ -12,6 +12,15 @@ class NumberText(str):
     __slots__ = ()
 
 
+class Float32(float):
+    """A finite Avro `float`, which filters compare at 32 bits.
+
+    It must not reach a user's code, because libraries such as PyYAML and DeepDiff check exact types.
+    """
+
+    __slots__ = ()
+
+
 class SparseMessage(dict[str, Any]):
     """The fields that a Protobuf message stores.
 

@@ -309,7 +309,7 @@ def avro(text: str) -> Reader:
     """Return a function that decodes Avro data. Raises ValueError if the schema is invalid."""
     codec = cast("AvroCodec", create_codec("AVRO", text))
     # Local schemas show bytes as UTF-8 text or hex, which `to_json_value` derives from the Python values.
-    return lambda data, _: codec.decode_with_branches(data, "if ambiguous", marks_times=True)
+    return lambda data, _: codec.decode_with_branches(data, "if ambiguous", marks_types=True)
 
 
 def protobuf(text: str, message: str, imports: Path | None = None) -> Reader:

@@ -33,6 +33,7 @@ _HEX_BYTES: Final = re.compile(r"[0-9a-fA-F]{2}(?: +[0-9a-fA-F]{2})+")
 _HEX_ESCAPE: Final = re.compile(rb"\\x([0-9a-f]{2})")
 DIGIT: Final = re.compile(r"[0-9]")
 _INTEGER: Final = re.compile(r"-?[0-9]{1,19}")
+_CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")  # except tabs and line ends
 
 
 class Content:
@@ -78,6 +79,19 @@ class Content:
         """Return the key or value if its schema declares all of it as a date or time, and otherwise None."""
         value = self.decoded_value(part)
         return value if isinstance(value, Temporal | NumericTime | DistantTime) else None
+
+    def integer(self, part: str) -> int | None:
+        """Return the key or value as a big-endian int32 or int64, or None if it is printable text or has a schema.
+
+        Unlike `to_integer`, this also accepts large numbers, which look like any other binary data.
+        """
+        data = self.raw(part)
+        if data is None or len(data) not in (4, 8):
+            return None
+        if (small := to_integer(data)) is not None:
+            return small
+        has_schema = self.decoded_value(part) is not None or dict(self.record.headers).get(f"__{part}_schema_id")
+        return None if has_schema or _is_printable(data) else int.from_bytes(data, signed=True)
 
     def fields(self, part: str) -> Any:
         """Return the cached result of parsing the key or value, or None if it cannot be parsed."""
@@ -162,7 +176,7 @@ class Needle:
         if payload and (self._text in payload or (self._compact and self._compact in _compact_json(payload))):
             return True
         if self._integer is not None:
-            return self._integer == to_integer(content.raw(part))
+            return self._integer == content.integer(part)
         if self._bytes is not None and self._bytes in (content.raw(part) or b""):
             return True
         return bool(self._compact) and any(
@@ -209,6 +223,13 @@ def to_integer(data: bytes | None) -> int | None:
     if data is None or len(data) not in (4, 8) or data[0] not in (0, 255):
         return None
     return int.from_bytes(data, signed=True)
+
+
+def _is_printable(data: bytes) -> bool:
+    try:
+        return _CONTROL_CHARACTER.search(data.decode()) is None
+    except UnicodeDecodeError:
+        return False
 
 
 def parsed(data: bytes | None) -> Any:

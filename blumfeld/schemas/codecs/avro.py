@@ -55,22 +55,22 @@ class AvroCodec(Codec):
         return payload
 
     def decode(self, payload: bytes, message: str = "", *, as_json: bool = False) -> Any:
-        return self._decode(payload, as_json, "if ambiguous" if as_json else "never", marks_times=as_json)
+        return self._decode(payload, as_json, "if ambiguous" if as_json else "never", marks_types=as_json)
 
-    def decode_with_branches(self, payload: bytes, naming: Naming, *, marks_times: bool = False) -> Any:
+    def decode_with_branches(self, payload: bytes, naming: Naming, *, marks_types: bool = False) -> Any:
         """Decode a payload to Python values, and name the branches of unions. Raises ValueError.
 
-        With `marks_times`, dates and times become the classes that filters compare, as they do in the JSON form.
+        With `marks_types`, dates, times and floats become the classes that filters compare, as in the JSON form.
         """
-        return self._decode(payload, False, naming, marks_times)
+        return self._decode(payload, False, naming, marks_types)
 
-    def _decode(self, payload: bytes, as_json: bool, naming: Naming, marks_times: bool) -> Any:
+    def _decode(self, payload: bytes, as_json: bool, naming: Naming, marks_types: bool) -> Any:
         if self._is_bytes:
             return bytes_to_json(payload) if as_json else payload
-        form = as_json, naming, marks_times
+        form = as_json, naming, marks_types
         if form not in self._readers:
             try:
-                self._readers[form] = AvroReader(self.root, as_json=as_json, naming=naming, marks_times=marks_times)
+                self._readers[form] = AvroReader(self.root, as_json=as_json, naming=naming, marks_types=marks_types)
             except RecursionError:
                 raise ValueError("the Avro schema is nested too deeply") from None
         return self._readers[form].read(payload)
