@@ -22,7 +22,7 @@ from blumfeld.schemas.codecs.codec import create_codec
 from blumfeld.schemas.parsing import parse
 from blumfeld.schemas.protobuf.descriptors import SCALARS, TYPE_NAMES, has_label, map_value
 from blumfeld.schemas.registry_client import RegisteredSchema
-from blumfeld.schemas.wire_format import write_schema_id
+from blumfeld.schemas.wire_format import write_indexes, write_schema_id
 from tests.schemas.record_copies import Copier
 
 FILES = ("any", "duration", "field_mask", "struct", "timestamp", "wrappers")
@@ -291,3 +291,29 @@ async def test_the_order_of_map_entries_is_not_an_edit():
     fields = exact_json.loads(await copier.consume(payload, has_base64=True))
     for entries in ({"a": 1, "b": 2}, {"b": 2, "a": 1}):
         assert copier.produce(exact_json.dumps(fields | {"value": {"m": entries}})) == payload
+
+
+@pytest.mark.parametrize("as_json", [True, False])
+@pytest.mark.parametrize(
+    ("kind", "keys"),
+    [
+        ("map<string, int32>", "B a b c d e f é"),
+        ("map<sint64, int32>", "-10 -9 0 2 9 10 100"),
+        ("map<bool, int32>", "false true"),
+        ("google.protobuf.Struct", "a b c d e f g h"),
+    ],
+)
+def test_a_map_is_printed_in_the_order_of_its_keys(kind, keys, as_json):
+    codec = codec_of(f"{kind} m = 1;")
+    payload = codec.encode({"m": dict.fromkeys(reversed(keys.split()), 1)})
+    assert list(codec.decode(payload, as_json=as_json)["m"]) == keys.split()
+
+
+@pytest.mark.parametrize(
+    ("indexes", "name"),
+    [((0, 0), "M.Step"), ((0, 1), "M.Step"), ((0, 0, 0), "M.Step.Part"), ((0, 1, 0), "M.Step.Part"), ((0, 2), "M.End")],
+)
+def test_indexes_that_lead_to_a_map_entry_are_read_without_counting_entries(indexes, name):
+    codec = codec_of("map<string, string> labels = 1; message Step { message Part {} } message End {}")
+    assert codec.read_message_type(write_indexes(indexes))[0] == name
+    assert codec.write_message_type("M.Step") == write_indexes((0, 1))

@@ -204,7 +204,7 @@ class RecordEncoder:
 
         Exports of release 0.2 name no union branches, and round JSON numbers to doubles.
         """
-        # The order of a Protobuf map's entries differs from process to process.
+        # Exports up to release 0.13 have the entries of a Protobuf map in any order.
         dumps = partial(exact_json.dumps, sort_keys=original.schema.schema_type == "PROTOBUF")
         text, exact = dumps(value), dumps(original.value)
         if text == exact or text == dumps(without_branch_names(original.value)):

@@ -38,6 +38,10 @@ class ProtobufCodec(Codec):
             raise InvalidSchemaError("The Protobuf file defines no message.")
         self._indexes = {name: indexes for indexes, name in self._names.items()}
         self._package = compiled.descriptor.package
+        # Confluent's JavaScript client does not count map entries in its indexes. An entry is never a record's type.
+        for indexes, name in _message_names(self._package, compiled.descriptor.message_type, (), counts_entries=False):
+            if indexes not in self._names or self.message_type(self._names[indexes]).GetOptions().map_entry:
+                self._names[indexes] = name
         self._python_printer = JsonPrinter([self._pool], as_json=False)
         self._json_printer = JsonPrinter([self._pool], as_json=True, marks_types=True)
 
@@ -106,8 +110,11 @@ class ProtobufCodec(Codec):
             raise ValueError(str(error) or "the data is corrupt") from None
 
 
-def _message_names(scope: str, messages: Sequence[Any], path: tuple[int, ...]) -> Iterator[tuple[tuple[int, ...], str]]:
-    for index, message in enumerate(messages):
+def _message_names(
+    scope: str, messages: Sequence[Any], path: tuple[int, ...], *, counts_entries: bool = True
+) -> Iterator[tuple[tuple[int, ...], str]]:
+    counted = [message for message in messages if counts_entries or not message.options.map_entry]
+    for index, message in enumerate(counted):
         name = f"{scope}.{message.name}" if scope else message.name
         yield (*path, index), name
-        yield from _message_names(name, message.nested_type, (*path, index))
+        yield from _message_names(name, message.nested_type, (*path, index), counts_entries=counts_entries)

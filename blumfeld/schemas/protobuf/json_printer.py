@@ -133,7 +133,7 @@ class JsonPrinter:
             elif entry is None:
                 fields[name] = [printer.item(field, item, depth) for item in value]
             else:
-                fields[name] = {_key(field, key): printer.item(entry, value[key], depth) for key in value}
+                fields[name] = {_key(key): printer.item(entry, value[key], depth) for key in _sorted_keys(field, value)}
         return self._sparse(fields, message.DESCRIPTOR) if self._marks_types else fields
 
     def _sparse(self, fields: dict[str, Any], descriptor: Any) -> SparseMessage:
@@ -203,9 +203,15 @@ def _is_json_value(value: Any) -> bool:
     return kind is not None and value.null_value == 0 and math.isfinite(value.number_value)
 
 
-def _key(field: Any, key: Any) -> str:
-    if isinstance(key, bytes):
+def _sorted_keys(field: Any, entries: Any) -> list[Any]:
+    """Sort the keys of a map, because the library's order differs from process to process."""
+    keys = list(entries)
+    if any(isinstance(key, bytes) for key in keys):
         raise ValueError(f"a key of the map {field.full_name} is not valid UTF-8")
+    return sorted(keys)
+
+
+def _key(key: Any) -> str:
     return json.dumps(key) if isinstance(key, bool) else str(key)
 
 
