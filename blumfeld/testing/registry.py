@@ -18,6 +18,7 @@ from blumfeld.schemas.wire_format import PARTS
 from blumfeld.testing.helpers import arguments
 from blumfeld.testing.helpers.arguments import Message, Seconds
 from blumfeld.testing.helpers.enums import accepts_enums
+from blumfeld.testing.helpers.matching.binary_keys import BinaryKeys
 from blumfeld.testing.helpers.matching.decoding import DecodedRecord as DecodedRecord
 from blumfeld.testing.helpers.subject_history import history_of
 from blumfeld.testing.helpers.symbols import with_symbols
@@ -206,8 +207,12 @@ class SchemaRegistry:
             self._kit_history.on_found(subject)
         return encoder
 
-    def _decode_record(self, record: Consumed) -> DecodedRecord:
-        """Decode a record's key and value. Raises ValueError if one does not match its schema."""
+    def _decode_records(self, topic: str, records: Sequence[Consumed]) -> list[DecodedRecord]:
+        """Decode the keys and values of a topic's records. Raises ValueError if one does not match its schema."""
+        binary_keys = BinaryKeys(self._serde, topic)
+        return [self._decode_record(record, binary_keys) for record in records]
+
+    def _decode_record(self, record: Consumed, binary_keys: BinaryKeys) -> DecodedRecord:
         found: dict[str, Any] = {}
         for part in PARTS:
             data = getattr(record, part)
@@ -216,10 +221,10 @@ class SchemaRegistry:
             except RegistryError:
                 raise
             except ValueError as error:
-                raise ValueError(
-                    f"cannot deserialize the {part} at offset {record.offset} of {record.topic}-{record.partition}: "
-                    f"{error}"
-                ) from None
+                if part == "value" or not binary_keys.is_windowed_or_long(data, record.headers):
+                    place = f"offset {record.offset} of {record.topic}-{record.partition}"
+                    raise ValueError(f"cannot deserialize the {part} at {place}: {error}") from None
+                decoded = None
             found[part] = data if decoded is None else decoded.value
             found[f"{part}_schema_id"] = None if decoded is None else decoded.schema.id or None
         return DecodedRecord(

@@ -139,6 +139,21 @@ def test_text_finer_than_its_type_is_truncated_and_logged(cluster: Cluster, capl
 
 
 @pytest.mark.slow
+def test_a_float_beside_a_windowed_key_reaches_the_test_as_a_plain_float(cluster: Cluster) -> None:
+    kafka, topic = cluster.kafka, cluster.kafka.topic()
+    cluster.registry.register(f"{topic}-value", '"float"')
+    cluster.registry.register(f"{topic}-key", '"string"')
+    key = cluster.registry.encode(f"{topic}-key", "north") + (1772353800000).to_bytes(8)
+    kafka.produce(topic, 19.99, key=key)
+
+    (consumed,) = kafka.consume(topic, decode=True)
+    (asserted,) = kafka.assert_produced(topic, lambda value: type(value) is float, times=1, decode=True)
+    assert consumed.key == asserted.key == key
+    for value in (consumed.value, asserted.value, cluster.registry.decode(consumed.raw.value or b"")):
+        assert type(value) is float
+
+
+@pytest.mark.slow
 def test_a_failed_assertion_shows_all_digits(cluster: Cluster) -> None:
     kafka, topic = cluster.kafka, cluster.kafka.topic()
     cluster.registry.register(f"{topic}-value", '{"properties": {"total": {"type": "number"}}}')
