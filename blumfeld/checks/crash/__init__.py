@@ -16,6 +16,8 @@ Rules of the runs:
   `lost`.
 - Inputs that race are fed in order. `hold-output` first feeds only the partition in which an input without output
   follows one with output, because other partitions could block all workers. The others follow when the hold has fired.
+- A pass needs evidence that the fault met the service's work. Without it, a note says "not exercised", why, and what to
+  change. That note never changes the exit code, and neither does a *variant* of a run unless it has a finding.
 """
 
 from collections.abc import Sequence
@@ -27,11 +29,12 @@ class NotChecked(Exception):
     Args:
         applies: False if the scenario does not concern this service, so that `--strict` accepts it.
         output: The last lines that the service printed.
+        advice: What to change, if the reason is that the fault met nothing.
     """
 
-    def __init__(self, reason: str, *, applies: bool = True, output: Sequence[str] = ()) -> None:
+    def __init__(self, reason: str, *, applies: bool = True, output: Sequence[str] = (), advice: str = "") -> None:
         super().__init__(reason)
-        self.applies, self.output = applies, output
+        self.applies, self.output, self.advice = applies, output, advice
 
 
 class OriginalReached(Exception):

@@ -16,7 +16,7 @@ from blumfeld.checks.crash.broker import Broker
 from blumfeld.checks.crash.held_dead_letter import repeat_with_held_topic
 from blumfeld.checks.crash.inputs import ODD_INPUT, ODDITIES, Input, with_partitions
 from blumfeld.checks.crash.odd_input import odd_input
-from blumfeld.checks.crash.report import CLEAN, NO_FAULT_OUTSIDE_KAFKA, Report, shorten
+from blumfeld.checks.crash.report import CLEAN, NO_FAULT_OUTSIDE_KAFKA, NOT_EXERCISED, Report, shorten
 from blumfeld.checks.crash.run import Run
 from blumfeld.checks.crash.scenarios import SCENARIOS, Scenario
 from blumfeld.checks.crash.verdict.judge import judge
@@ -28,6 +28,7 @@ from blumfeld.rpc.node_client import NodeConnectionError
 
 MAX_TOPICS: Final = 8
 """The number of topics that meet the fault of one scenario."""
+_DOUBTS: Final = ("unknown", "undecided", "counter")
 _Drive = Callable[[Run], None]
 
 
@@ -105,12 +106,15 @@ class Check:
     def _check(self, name: str) -> None:
         topics = self._topics(name)
         for topic in topics:
+            label, scope = (f"{name} {topic}", f"for {topic}, ") if len(topics) > 1 else (name, "")
             try:
-                label = f"{name} {topic}" if len(topics) > 1 else name
-                self._add(name, *self._perform(name, label, partial(SCENARIOS[name].perform, topic=topic)))
+                run, outcomes = self._perform(name, label, partial(SCENARIOS[name].perform, topic=topic))
+                self._add(name, *self._try_variants(name, run, outcomes))
             except NotChecked as reason:
                 self._end("not checked")
-                self.report.add_gap(name, f"for {topic}, " * (len(topics) > 1) + str(reason), applies=reason.applies)
+                self.report.add_gap(name, f"{scope}{reason}", applies=reason.applies)
+                if reason.advice:
+                    self._add_notes(name, [f"{NOT_EXERCISED}{scope}{reason}; {reason.advice}"])
 
     def _check_odd_input(self, names: Sequence[str]) -> None:
         """Try all odd records in one run. If that does not pass, try them one by one up to the first finding."""
@@ -168,6 +172,23 @@ class Check:
             outcomes += further
             if self._has_finding(name, further):
                 return held, outcomes
+        return run, outcomes
+
+    def _try_variants(self, name: str, run: Run, outcomes: list[Outcome]) -> tuple[Run, list[Outcome]]:
+        """Judge the variants of a run up to the first finding. What a variant leaves in doubt is only a note."""
+        for moment, drive in () if self._has_finding(name, outcomes) else run.variants.items():
+            try:
+                variant, further = self._judge(f"{name} {moment}", drive)
+            except NotChecked as reason:
+                run.remarks.append(f"the run with the fault {moment} has no result: {reason}")
+                continue
+            outcomes = outcomes + [outcome for outcome in further if outcome.result not in _DOUBTS]
+            if self._has_finding(name, further):
+                return variant, outcomes
+            run.remarks += variant.remarks
+            run.remarks += (f"with the fault {moment}, {o.reason}" for o in further if o.result in _DOUBTS)
+            if run.unexercised:
+                run.unexercised = variant.unexercised or variant.obstacle
         return run, outcomes
 
     def _has_finding(self, name: str, outcomes: Iterable[Outcome]) -> bool:
@@ -229,7 +250,8 @@ class Check:
                     run.record(is_final=True)
         except (NotChecked, ClientError, NodeConnectionError) as error:
             applies, output = getattr(error, "applies", True), run.output.excerpt() if run else ()
-            raise NotChecked(self.service.redact(str(error)).rstrip("."), applies=applies, output=output) from error
+            reason, advice = self.service.redact(str(error)).rstrip("."), getattr(error, "advice", "")
+            raise NotChecked(reason, applies=applies, output=output, advice=advice) from error
         finally:
             if run is not None:
                 self.keep(label, run)
@@ -262,7 +284,7 @@ class Check:
             self.report.add_finding(
                 findings.finding(kind, name, [o for o in outcomes if o.result == kind], run, command)
             )
-        gaps = {o.reason: o for o in outcomes if o.result in ("unknown", "undecided", "counter")}
+        gaps = {o.reason: o for o in outcomes if o.result in _DOUBTS}
         for reason, gap in gaps.items():
             if gap.result == "counter":
                 self.report.add_gap(CLEAN, reason)
@@ -273,7 +295,11 @@ class Check:
         is_checked = bool(kinds) or not (run.obstacle or "undecided" in results)
         self.report.checked.update(dict.fromkeys((covers or [name]) if is_checked else ()))
         shown = ", ".join(kind + " (accepted)" * ((name, kind) in self.accepted) for kind in kinds)
-        self._end(shown or ("not checked" if not is_checked else "partly checked" if gaps else "ok"))
+        passed = "partly checked" if gaps else "not exercised" if run.unexercised else "ok"
+        self._end(shown or (passed if is_checked else "not checked"))
+        if run.unexercised and not kinds:
+            self._add_notes(name, [NOT_EXERCISED + run.unexercised])
+            self.report.notes.update({(covered, NOT_EXERCISED + run.unexercised): None for covered in covers})
         self._add_notes(name, (outcome.reason for outcome in outcomes if outcome.result == "explained"))
         topics = findings.dead_letter_topics(outcomes)
         self._add_notes(name, (f"{topic} was taken for a dead letter topic" for topic in topics))

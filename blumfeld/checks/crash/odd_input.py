@@ -9,6 +9,8 @@ from dataclasses import replace
 from blumfeld.checks.crash import NotChecked
 from blumfeld.checks.crash.inputs import ODDITIES, Input, Oddity
 from blumfeld.checks.crash.run import Run
+from blumfeld.checks.crash.steps import REPEAT_CLEAN_RUN
+from blumfeld.checks.crash.verdict.record import Fed
 from blumfeld.checks.crash.waiting import Waiter, settle
 
 
@@ -23,7 +25,18 @@ def odd_input(waiter: Waiter, _: str | None, names: Sequence[str]) -> None:
         run.ensure_started()
     waiter.finish(restarts=len(names) == 1)  # an exit is enough to try the records one by one
     if not any(delivery.partition[0] in run.baseline.topics for delivery in run.consumption.deliveries):
-        raise NotChecked("the service did not fetch the odd record")
+        raise NotChecked("the service did not fetch the odd record", advice=REPEAT_CLEAN_RUN)
+    if unread := [fed for fed in run.records if fed.is_odd and not _was_fetched(run, fed)]:
+        topic, number = unread[0].partition
+        run.unexercised = (
+            f"the service did not fetch the odd record in {topic}-{number}; "
+            "give --input only topics and partitions that the service reads"
+        )
+
+
+def _was_fetched(run: Run, fed: Fed) -> bool:
+    deliveries = run.consumption.deliveries
+    return any(each.partition == fed.partition and each.start <= fed.offset < each.end for each in deliveries)
 
 
 def _with_odd_records(run: Run, topic: str, oddities: Sequence[Oddity]) -> list[tuple[Input, int | None]]:

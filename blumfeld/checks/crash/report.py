@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
 CLEAN: Final = "clean"
 NO_FAULT_OUTSIDE_KAFKA: Final = "the writes outside Kafka met no fault; name their server with --dependency"
+NOT_EXERCISED: Final = "not exercised: "
+"""The start of a note about a fault that met nothing."""
 FINDINGS_EXIT_CODE: Final = 3
 MAX_LISTED: Final = 3
 MAX_RECORD_LENGTH: Final = 200
@@ -146,7 +148,7 @@ class Report:
         }
 
     def lines(self) -> Iterator[str]:
-        """Yield one finding for each cause, what was not checked, and a summary."""
+        """Yield one finding for each cause, what was not checked or not exercised, and a summary."""
         groups = self._by_cause()
         for group in groups:
             yield from ("", *group[0].lines([finding.scenario for finding in group]))
@@ -155,7 +157,15 @@ class Report:
             names = [gap.scenario for gap in self.gaps if gap.reason == reason]
             is_all = len(names) == len(self.gaps) > 1 and not self.checked
             yield f"Not checked ({'all scenarios' if is_all else ', '.join(names)}): {printable(reason)}."
+        for name, reason in self._unexercised():
+            yield f"Not exercised ({name}): {printable(reason)}."
         yield self._summary(len(groups)) if self.checked else "No scenario could be checked."
+
+    def _unexercised(self) -> list[tuple[str, str]]:
+        """Return the name and the reason of each scenario that has passed, although its fault met nothing."""
+        passed = self.checked.keys() - {entry.scenario for entry in self.findings}
+        notes = ((name, note) for name, note in self.notes if name in passed and note.startswith(NOT_EXERCISED))
+        return [(name, note.removeprefix(NOT_EXERCISED)) for name, note in notes]
 
     def _by_cause(self) -> list[list[Finding]]:
         """Group the findings. A service that always commits too early also does so at errors, stops and rebalances."""
@@ -185,7 +195,10 @@ class Report:
             parts.append(f"{others} that {'does' if others == 1 else 'do'} not apply")
         if (CLEAN, NO_FAULT_OUTSIDE_KAFKA) in self.notes:
             text = f"{text.removesuffix('.')}, but {NO_FAULT_OUTSIDE_KAFKA}."
-        return f"{text} Not checked: {', '.join(parts) or 'nothing'}."
+        text += f" Not checked: {', '.join(parts) or 'nothing'}."
+        if unexercised := dict(self._unexercised()):
+            text += f" Passed, but not exercised: {', '.join(unexercised)}."
+        return text
 
 
 def shorten(text: str) -> str:

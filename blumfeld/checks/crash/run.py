@@ -41,6 +41,8 @@ SESSION_S: Final = 1.0
 """The time after which a member without a connection is expired, if the service makes no progress."""
 MAX_PATIENCES: Final = 10
 """The limit on a whole run, as a multiple of the time that it may spend without progress."""
+WRAPPER_SHARE: Final = 1 / 2
+"""The share of the grace period after which all processes get SIGTERM, because a wrapper may not forward it."""
 MAX_EVENTS: Final = 50_000
 MAX_PROBE_LINES: Final = 20_000
 
@@ -65,6 +67,10 @@ class Run:
         """What the report should say about the scenario."""
         self.obstacle = ""
         """The reason why the fault could not be carried out, if the run went on without it."""
+        self.unexercised = ""
+        """Why nothing shows that the fault met any work, and what to change."""
+        self.variants: dict[str, Callable[[Run], None]] = {}
+        """Further runs that try the fault at other moments, each by a phrase such as `after a fetch`."""
         self.sequel: Callable[[Run], None] | None = None
         """Drives a further run, if this one could not do all its work."""
         self.held_dead_letters = ""
@@ -208,6 +214,7 @@ class Run:
         *,
         wait_s: float | None = None,
         is_kill_due: Callable[[float], bool] = lambda _: False,
+        after_signal: Callable[[], None] = lambda: None,
         why: str = "",
     ) -> None:
         """Send SIGTERM to an instance, and kill it if it does not exit.
@@ -221,8 +228,9 @@ class Run:
             self.kill(number)
             return
         self.note(f"{_name(number)} gets SIGTERM{why}")
-        instance.terminate(others_after_s=grace_s / 2)
+        instance.terminate(others_after_s=grace_s * WRAPPER_SHARE)
         signalled_s = time.monotonic()
+        after_signal()
         while not (has_stopped := instance.has_stopped()) and (waited_s := time.monotonic() - signalled_s) < grace_s:
             self._poll()
             if is_kill_due(waited_s):
@@ -398,6 +406,15 @@ class Run:
                 self._probed = self._read_outside_kafka(is_final=is_final)
             self._next_probe_s = time.monotonic() + max(PROBE_INTERVAL_S, time.monotonic() - began_s)
         return [*self.broker.output(is_exact=is_final), *self._probed]
+
+    def probe_now(self) -> bool:
+        """Read the effects outside Kafka again, and return whether that has succeeded."""
+        try:
+            self._probed = self._read_outside_kafka(is_final=False)
+        except NotChecked:
+            return False
+        self._next_probe_s = time.monotonic() + PROBE_INTERVAL_S
+        return True
 
     def _read_outside_kafka(self, *, is_final: bool) -> list[Content]:
         effects = self.service.dependencies.effects(is_final=is_final) if self.service.dependencies else []

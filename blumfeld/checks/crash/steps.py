@@ -11,6 +11,10 @@ from blumfeld.checks.crash.run import Run
 from blumfeld.checks.crash.waiting import HOLD_S, is_drained, settle
 
 KILLED: Final = "is killed, and its held output is discarded"
+REPEAT_CLEAN_RUN: Final = (
+    "the service must behave as in the clean runs, so clear its state with --reset, and read its log with --report"
+)
+"""The advice if a request that the service sent in the clean runs did not come."""
 
 
 def begin(run: Run, burst: Sequence[int], prepare: Callable[[], None] = lambda: None) -> None:
@@ -25,12 +29,20 @@ def begin(run: Run, burst: Sequence[int], prepare: Callable[[], None] = lambda: 
     run.ensure_started()
 
 
+def start_fetching(run: Run) -> None:
+    """Start the service unless it runs, and wait until it fetches."""
+    run.ensure_started()
+    if not run.until(lambda: run.is_fetching, restarts=False):
+        raise NotChecked("the service did not fetch its input", advice=REPEAT_CLEAN_RUN)
+
+
 def meet_fault(run: Run, target: Target, description: str, **fault: Any) -> None:
     """Run the service until a fault fires."""
     baseline = run.baseline
     begin(run, target.burst, lambda: run.add_fault(description, **fault))
     if not run.until(lambda: run.is_fetching, restarts=False):
-        raise NotChecked(f"the service {'did not fetch' if run.instances else 'exited before it fetched'} its input")
+        what = "did not fetch" if run.instances else "exited before it fetched"
+        raise NotChecked(f"the service {what} its input", advice=REPEAT_CLEAN_RUN)
     idle_s = HOLD_S + 1.2 * max(baseline.commit_s, baseline.gap_s)
     run.until(lambda: run.fired or is_drained(run), idle_s=idle_s, restarts=False)
     if not run.fired and not run.has_skipped():  # some services commit only when the next record arrives
@@ -42,7 +54,7 @@ def meet_fault(run: Run, target: Target, description: str, **fault: Any) -> None
         run.until(lambda: run.fired, restarts=False)
     if not run.fired:
         what = f"sent no matching {fault['api'].partition(',')[0]} request" if run.instances else "exited first"
-        raise NotChecked(f"the fault did not fire, because the service {what}")
+        raise NotChecked(f"the fault did not fire, because the service {what}", advice=REPEAT_CLEAN_RUN)
 
 
 def holding(topics: Sequence[str]) -> dict[str, Any]:

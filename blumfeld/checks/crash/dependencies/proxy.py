@@ -16,7 +16,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Coroutine
 from contextlib import closing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, TypeVar
 
@@ -24,6 +24,7 @@ from blumfeld.checks.crash.dependencies.traffic import Action, Hit, Request, Tra
 from blumfeld.env.port_overlap import check_no_overlap
 
 CHUNK_BYTES: Final = 1 << 16
+MAX_HELD_BYTES: Final = 16 << 20
 MAX_LOGGED: Final = 50_000
 UNAVAILABLE: Final = b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
 _HTTP_REQUEST: Final = re.compile(rb"[A-Z]+ \S+ HTTP/1\.[01]\r\n")
@@ -38,6 +39,16 @@ class _Connection:
     fate: Action | None = None
     trap: Trap | None = None
     """The trap that has hit this connection."""
+    server: asyncio.StreamWriter | None = None
+    """Where `release` sends the held bytes. It is None once either side has closed, or if they exceed the limit."""
+    held: bytearray = field(default_factory=bytearray)
+
+    def hold(self, data: bytes) -> None:
+        """Keep a part of the held request."""
+        if len(self.held) + len(data) > MAX_HELD_BYTES:
+            self.server = None
+        else:
+            self.held += data
 
 
 class Proxy:
@@ -80,6 +91,10 @@ class Proxy:
         """Keep a trap from firing, unless it has fired already."""
         self._call(partial(setattr, trap, "numbers", {}))
 
+    def release(self) -> None:
+        """Disarm the trap, and forward each held request whose client still waits, or else close its connection."""
+        self._call(self._release)
+
     def requests_since(self, since_s: float) -> list[Request]:
         """Return the requests after a time of the monotonic clock."""
         return self._call(lambda: [request for at_s, request in self._log if at_s >= since_s])
@@ -118,6 +133,19 @@ class Proxy:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
+    def _release(self) -> None:
+        if self._trap is not None:
+            self._trap.numbers = {}
+        for connection, task in self._connections.items():
+            if connection.fate != "hold":
+                continue
+            if connection.server is None:
+                task.cancel()
+            else:
+                connection.server.write(bytes(connection.held))
+                connection.held.clear()
+                connection.fate = connection.trap = None
+
     def _is_down(self, dependency: str) -> bool:
         return self._trap is not None and self._trap.is_down(dependency)
 
@@ -145,10 +173,12 @@ class Proxy:
             self.errors[connection.dependency] = f"cannot connect to {host}:{port} ({cause})"
             return
         self.errors.pop(connection.dependency, None)
+        connection.server = server
         with closing(server):
             async with asyncio.TaskGroup() as tasks:
                 copying = tasks.create_task(self._copy_requests(connection, requests, server))
                 await self._copy_replies(connection, replies)
+                connection.server = None
                 if connection.fate != "hold":  # a server may close a held connection because it seems idle
                     copying.cancel()
 
@@ -162,9 +192,12 @@ class Proxy:
                 if connection.fate in (None, "lose-reply"):
                     server.write(data)
                     await server.drain()
+                elif connection.fate == "hold":
+                    connection.hold(data)
             server.write_eof()  # the client may still wait for a reply
         except OSError:
             server.close()
+        connection.server = None
 
     async def _copy_replies(self, connection: _Connection, replies: asyncio.StreamReader) -> None:
         with suppress(OSError):

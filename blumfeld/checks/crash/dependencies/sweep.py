@@ -17,10 +17,10 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.checks.crash import NotChecked
 from blumfeld.checks.crash.dependencies.coverage import Coverage
 from blumfeld.checks.crash.dependencies.traffic import Action, Hit, Trap
 from blumfeld.checks.crash.run import MAX_PATIENCES, Run
+from blumfeld.checks.crash.steps import start_fetching
 from blumfeld.checks.crash.verdict.content import has_rows
 from blumfeld.checks.crash.verdict.expectation import Cell
 from blumfeld.checks.crash.verdict.fields import MASK
@@ -38,6 +38,7 @@ BRIEF_QUIET_S: Final = 0.1
 """The shortest time without a request after which an input is over, if it is committed and has all its effects."""
 LATE_EFFECT_S: Final = 1.5
 """The time after a commit at which a missing effect ends the faults of a run."""
+_USE_PROXY: Final = "let the client use only the address that it is given, and clear any cache with --reset"
 _DESCRIPTIONS: Final = {
     "hold": "is held: it is neither applied nor answered",
     "fail": "fails, and so do all further requests",
@@ -77,6 +78,8 @@ def _perform(proxy: Proxy, plan: Plan, run: Run) -> None:
     has_next = any(coverage.next_number for coverage in unfinished.values())
     run.remarks += _describe(after)
     run.obstacle = "; ".join(coverage.describe_rest(name) for name, coverage in unfinished.items())
+    if unmet := [name for name, coverage in unfinished.items() if not coverage.tried]:
+        run.unexercised = f"no request to {', '.join(unmet)} met the fault; {_USE_PROXY}"
     if has_next and (has_advanced or not plan.is_eager):
         run.sequel = partial(_perform, proxy, replace(after, is_eager=plan.is_eager or not has_advanced))
 
@@ -148,9 +151,7 @@ class _Sweep:
     def _start(self) -> None:
         run, topics = self._run, self._baseline.topics
         trap = self._proxy.arm(Trap(self._plan.action))
-        run.start()
-        if not run.until(lambda: run.is_fetching, restarts=False):
-            raise NotChecked("the service did not fetch its input")
+        start_fetching(run)
         for topic in topics[: topics.index(self._plan.topic)]:
             run.feed(self._baseline.inputs_of(topic))
             settle(run)

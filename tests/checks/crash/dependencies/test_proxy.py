@@ -155,3 +155,33 @@ def test_a_fixed_port_is_checked_for_overlapping_listeners(monkeypatch):
     with closing(Proxy()) as proxy, pytest.raises(OSError, match="in use"):
         proxy.listen("db", "127.0.0.1", 5432, own_port=15432)
     check.assert_called_once_with("127.0.0.1", 15432)
+
+
+def test_a_released_request_arrives_and_its_connection_goes_on(bench):
+    trap, (client, server) = bench.proxy.arm(Trap("hold", {"db": 1})), bench.connect()
+    client.sendall(b"insert")
+    wait_until(lambda: trap.hit)
+    bench.proxy.release()
+    assert server.recv(1000) == b"insert"
+    deliver(server, client, b"ok")
+    exchange(client, server, b"commit")
+
+
+@pytest.mark.parametrize(("limit", "received"), [(6, b"insert"), (5, b"")])
+def test_a_release_closes_the_connection_of_a_request_that_was_too_large_to_keep(bench, monkeypatch, limit, received):
+    monkeypatch.setattr("blumfeld.checks.crash.dependencies.proxy.MAX_HELD_BYTES", limit)
+    trap, (client, server) = bench.proxy.arm(Trap("hold", {"db": 1})), bench.connect()
+    client.sendall(b"insert")
+    wait_until(lambda: trap.hit)
+    bench.proxy.release()
+    assert server.recv(1000) == received
+
+
+def test_a_release_drops_a_request_that_its_client_has_abandoned(bench):
+    bench.proxy.arm(Trap("hold", {"db": 1}))
+    client, server = bench.connect()
+    client.sendall(b"insert")
+    client.shutdown(socket.SHUT_WR)
+    assert rest(server) == b""
+    bench.proxy.release()
+    assert rest(client) == b""
