@@ -21,6 +21,7 @@ from blumfeld.control.evidence.events import Log
 
 MAX_LISTED: Final = 5
 """The number of facts with the same name and fix that the summary lists."""
+_CONNECT: Final = "Connect the application to a fixture's broker, or to $KAFKA_BOOTSTRAP_SERVERS of `blumfeld run`."
 
 
 @dataclass(slots=True)
@@ -44,6 +45,8 @@ class AuditRun:
         self._test: str | None = None
         self.has_clients = False
         """Whether any client was observed, by this audit or by one that it includes."""
+        self.has_application = False
+        """Whether any of those clients was not one of Blumfeld's own."""
 
     def add(self, key: object, node_id: int, control: Control) -> None:
         """Start observing a broker, unless this audit already does."""
@@ -80,6 +83,7 @@ class AuditRun:
                     source.is_current = False
             self._audit.add(logs, self._test)
             self.has_clients |= self._audit.has_clients
+            self.has_application |= self._audit.has_application
 
     def begin_test(self, test: str | None) -> None:
         """Attribute the events from now on to `test`."""
@@ -87,10 +91,11 @@ class AuditRun:
             self.collect()
             self._test = test
 
-    def include(self, findings: Iterable[Finding], *, has_clients: bool = False) -> None:
+    def include(self, findings: Iterable[Finding], *, has_clients: bool = False, has_application: bool = False) -> None:
         """Include the findings of another audit in this one's result."""
         with self._lock:
             self.has_clients |= has_clients
+            self.has_application |= has_application
             self._added += findings
             if len(self._added) > MAX_FACTS:
                 self._added[MAX_FACTS:] = [incomplete(f"Only {MAX_FACTS} findings of other processes were kept.")]
@@ -110,8 +115,7 @@ class AuditRun:
             ]
             findings = [*self._audit.findings(), *self._added, *unread]
             if not (findings or self.has_clients or is_partial):
-                fix = "Connect the application to a fixture's broker, or to $KAFKA_BOOTSTRAP_SERVERS of `blumfeld run`."
-                findings.append(incomplete("No client used an audited broker.", fix))
+                findings.append(incomplete("No client used an audited broker.", _CONNECT))
             return findings
 
 
@@ -134,12 +138,18 @@ def check_findings(findings: Sequence[Any]) -> None:
 
 
 class AuditReport:
-    """The findings of a finished audit, apart from those whose names are in `ignored`."""
+    """The findings of a finished audit, apart from those whose names are in `ignored`.
 
-    def __init__(self, findings: Sequence[Finding], ignored: Collection[str]) -> None:
+    `lacks_application` only adds a note to the summary. A finding would fail tests that use nothing but the fixture.
+    """
+
+    def __init__(
+        self, findings: Sequence[Finding], ignored: Collection[str], *, lacks_application: bool = False
+    ) -> None:
         kept = (finding for finding in findings if finding["name"] not in ignored)
         self.findings = sorted(kept, key=lambda finding: NAMES.index(finding["name"]))
         self._ignored = len(findings) - len(self.findings)
+        self.is_empty_pass = lacks_application and not self.findings
 
     def write_json(self, path: Path) -> None:
         """Write the findings to a file. Raises OSError."""
@@ -150,6 +160,9 @@ class AuditReport:
         """Return the findings as text. Each fact appears once, with its count and its first finding as the example."""
         count = f"{len(self.findings)} finding(s)" if self.findings else "no findings"
         lines = [f"Kafka audit: {count}" + (f", {self._ignored} ignored" if self._ignored else "")]
+        if self.is_empty_pass:
+            lines.append("  not exercised: the audit saw no application, and Blumfeld's own clients do not count.")
+            lines.append(f"  Fix: {_CONNECT}")
         for name, named in _grouped(self.findings, lambda finding: finding["name"]).items():
             lines.append(f"{name} ({len(named)})")
             for fix, fixed in _grouped(named, lambda finding: finding["fix"]).items():

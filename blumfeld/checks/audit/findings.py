@@ -160,6 +160,8 @@ class Audit:
         self._dropped: Counter[str | None] = Counter()
         self.has_clients = False
         """Whether any client other than the schema registry was observed."""
+        self.has_application = False
+        """Whether any client other than Blumfeld's own was observed."""
 
     def add(self, logs: Sequence[Log], test: str | None = None) -> None:
         """Add the responses of the brokers' `evidence` endpoints. `test` is the test that ran since the last call."""
@@ -169,6 +171,7 @@ class Audit:
                 self._topics.keep((log["cluster_id"], topic), None)
         for event in in_order(logs):
             self.has_clients |= event.client_id != _REGISTRY
+            self.has_application |= not event.own
             if not event.own or isinstance(event, Write | End | Leave):
                 event.test = test
                 self._add(event)

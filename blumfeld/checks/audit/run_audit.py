@@ -97,7 +97,8 @@ class RunAudit:
 
         self._finished.set()
         try:
-            report = AuditReport(self._call("audit/stop"), self.ignored)
+            has_application = self._call("audit/collect")["has_application"]
+            report = AuditReport(self._call("audit/stop"), self.ignored, lacks_application=not has_application)
             click.echo(report.summary(), err=True)
             if self.json_path is not None:
                 report.write_json(self.json_path)

@@ -36,6 +36,7 @@ OPTIONS: Final[dict[str, dict[str, Any]]] = {
 }
 _WORKER_FINDINGS: Final = "blumfeld_audit_findings"
 _WORKER_HAS_CLIENTS: Final = "blumfeld_audit_has_clients"
+_WORKER_HAS_APPLICATION: Final = "blumfeld_audit_has_application"
 _FINDINGS_PER_REQUEST: Final = 500
 
 
@@ -93,6 +94,16 @@ class _AuditPlugin:
             except ControlError as error:
                 self._problems[f"Cannot report to `blumfeld run --audit`: {error}"] = None
 
+    def _report_clients_to_run(self, *, only_own: bool) -> None:
+        from blumfeld.control.client import Control, ControlError
+
+        if self._run_url and self._audit.has_clients:
+            control = Control(self._run_url, "the cluster of `blumfeld run`")
+            try:
+                control.call("audit/include", findings=[], has_clients=True, only_own=only_own)
+            except ControlError:  # the command of an earlier release rejects `only_own`
+                self._call_run("audit/include", findings=[], has_clients=True)
+
     def pytest_sessionstart(self) -> None:
         self._cleanup.enter_context(broker_events.observed_by(self))
 
@@ -112,7 +123,11 @@ class _AuditPlugin:
 
         lost = [incomplete(f"Worker {node.gateway.id} crashed, so its findings are lost.")]
         output = getattr(node, "workeroutput", {})
-        self._audit.include(output.get(_WORKER_FINDINGS, lost), has_clients=output.get(_WORKER_HAS_CLIENTS, False))
+        self._audit.include(
+            output.get(_WORKER_FINDINGS, lost),
+            has_clients=output.get(_WORKER_HAS_CLIENTS, False),
+            has_application=output.get(_WORKER_HAS_APPLICATION, False),
+        )
 
     @pytest.hookimpl(trylast=True)
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
@@ -124,14 +139,20 @@ class _AuditPlugin:
             self._audit.include([incomplete("The cluster of `blumfeld run` was not audited.", "Pass --audit to it.")])
         findings, option = self._audit.stop(is_partial=self._is_worker or bool(self._run_url)), self._config.option
         if self._is_worker:
-            output = {_WORKER_FINDINGS: findings, _WORKER_HAS_CLIENTS: self._audit.has_clients}
+            output = {
+                _WORKER_FINDINGS: findings,
+                _WORKER_HAS_CLIENTS: self._audit.has_clients,
+                _WORKER_HAS_APPLICATION: self._audit.has_application,
+            }
             self._config.workeroutput.update(output)  # type: ignore[attr-defined]
             return
-        report = self._report = AuditReport(findings, self._ignored)
+        only_own = not self._audit.has_application
+        # Under `blumfeld run --audit`, the application may have used that command's cluster.
+        report = self._report = AuditReport(findings, self._ignored, lacks_application=only_own and not self._run_url)
         self._call_run("audit/test", name=None)
-        for start in range(0, len(report.findings) or 1, _FINDINGS_PER_REQUEST):
-            part = report.findings[start : start + _FINDINGS_PER_REQUEST]
-            self._call_run("audit/include", findings=part, has_clients=self._audit.has_clients)
+        for start in range(0, len(report.findings), _FINDINGS_PER_REQUEST):
+            self._call_run("audit/include", findings=report.findings[start : start + _FINDINGS_PER_REQUEST])
+        self._report_clients_to_run(only_own=only_own)
         if option.blumfeld_audit_json:
             try:
                 report.write_json(self._config.invocation_params.dir / option.blumfeld_audit_json)
@@ -142,6 +163,7 @@ class _AuditPlugin:
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
         if self._report is not None and self._is_requested:
-            terminalreporter.write_line(self._report.summary(), yellow=bool(self._report.findings))
+            needs_attention = bool(self._report.findings) or self._report.is_empty_pass
+            terminalreporter.write_line(self._report.summary(), yellow=needs_attention)
         for problem in self._problems:
             terminalreporter.write_line(problem, red=True)

@@ -101,3 +101,26 @@ def test_an_unknown_name_is_a_usage_error(tmp_path):
     code, output = run(tmp_path, *RUN, "--audit", "--audit-ignore=acks", "--", sys.executable)
     assert code == 2
     assert "unknown finding 'acks'; the findings are mixed-partitioners" in output
+
+
+LENIENT = "audit-ignore=no-idempotence,weak-acks"
+AUDITED_PYTEST = [*PYTEST, "--kafka-audit-fail", f"--kafka-{LENIENT}"]
+AUDITED_RUN = [*RUN, "--audit-fail", f"--{LENIENT}", "--", *AUDITED_PYTEST]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("command", "test", "note_count"),
+    [
+        (AUDITED_PYTEST, "test_fixture", 0),
+        pytest.param([*AUDITED_PYTEST, "-n", "1"], "test_fixture", 0, marks=pytest.mark.full),
+        (AUDITED_RUN, "test_fixture", 0),
+        pytest.param(AUDITED_RUN, "test_variable", 0, marks=pytest.mark.full),
+        pytest.param(AUDITED_RUN, "test_own_client", 1, marks=pytest.mark.full),
+    ],
+)
+def test_an_application_on_any_audited_broker_is_evidence(tmp_path, command, test, note_count):
+    suite = SUITE + "\ndef test_own_client(kafka):\n    kafka.produce('orders', 'coffee')\n"
+    code, output = run(tmp_path, *command, "-k", test, suite=suite)
+    assert code == 0, output
+    assert output.count("not exercised") == note_count, output
