@@ -5,7 +5,7 @@ A cut link holds data instead of losing it, because TCP retransmits.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -87,6 +87,8 @@ class Network:
     def __init__(self, universe: Universe) -> None:
         self._universe = universe
         self._links: dict[tuple[Host, Host], Link] = {}
+        self._first_fault_s: dict[Host, float] = {}
+        """The monotonic time at which each host first had a link cut or slowed."""
 
     def link(self, source: Host, target: Host) -> Link:
         """Return the link from one host to another, creating it on first use."""
@@ -143,7 +145,20 @@ class Network:
 
     def _between(self, one: str, other: str, *, one_way: bool) -> list[Link]:
         hosts = self._universe.host(one), self._universe.host(other)
+        for host in hosts:
+            self._first_fault_s.setdefault(host, self._universe.now)
         return [self.link(*hosts)] if one_way else [self.link(*hosts), self.link(*hosts[::-1])]
+
+    def _describe_idle_hosts(self) -> Iterator[str]:
+        """Yield a note for each host that ran nothing since a link to it was cut or slowed. All hosts must be off."""
+        for host, since_s in self._first_fault_s.items():
+            if host._last_exit_s < since_s:
+                given = repr(host.name) if isinstance(host.name, str | int) else f"<{type(host.name).__name__}>"
+                names = [repr(other.name) for other in self._universe.hosts.values() if other._last_exit_s >= since_s]
+                yield (
+                    f"not exercised: a link to the host {given} was cut or slowed, but that host ran nothing. Pass the "
+                    f"name of a running host: {', '.join(names) or 'start one first'}."
+                )
 
     # Earlier name, kept for compatibility.
     way = link

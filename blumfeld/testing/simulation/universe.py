@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from blumfeld.env.running_loop import Running, swap_running
 from blumfeld.testing.helpers.enums import accepts_enums
+from blumfeld.testing.helpers.notices import note_each_test
 from blumfeld.testing.simulation.clock import SimulatedClock
 from blumfeld.testing.simulation.host import Host
 from blumfeld.testing.simulation.logs import capture_logs
@@ -90,6 +91,8 @@ class Universe:
         self._hash = hashlib.blake2b(digest_size=8)
         self._event_log: deque[str] = deque(maxlen=MAX_LOG_LINES)
         self._abandoned: list[asyncio.Task[Any]] = []
+        self._notes: list[str] = []
+        """The notes about faults that tested nothing. `close` issues them, because a run captures log messages."""
         self._log_level = log_level
         self._is_closed = False
 
@@ -188,6 +191,7 @@ class Universe:
         """
         for host in self.hosts.values():
             host.cut_power()
+        notes = [] if self._is_closed else [*self._notes, *self.network._describe_idle_hosts()]
         self._is_closed = True
         abandoned, self._abandoned = self._abandoned, []
         with _isolated():
@@ -195,6 +199,8 @@ class Universe:
             swap_running(Running(asyncio.AbstractEventLoop()))  # type: ignore[abstract]
             dispose(abandoned, has_services=any(host._dead_tasks is not None for host in self.hosts.values()))
         self._queue.clear()
+        for text in notes:
+            note_each_test(text)
 
     def abandon(self, loop: SimulatedLoop) -> None:
         """Keep references to the unfinished tasks of a simulated process that has ended.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import random
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -14,6 +13,7 @@ from blumfeld.client.producing import Producer
 from blumfeld.testing.helpers import arguments, dropped
 from blumfeld.testing.helpers.enums import accepts_enums, without_enums
 from blumfeld.testing.simulation.cluster import SimulatedNode
+from blumfeld.testing.simulation.injector import Injector
 from blumfeld.testing.simulation.service import Service
 
 if TYPE_CHECKING:
@@ -48,6 +48,7 @@ class World:
         self._producer = Producer(self._client)
         self._failed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._fault_tasks: list[asyncio.Task[None]] = []
+        self._injectors: list[Injector] = []
 
     async def watch(self, test: Coroutine[Any, Any, T]) -> T:
         """Run a test coroutine and return its result. `@simulated` calls this.
@@ -65,6 +66,7 @@ class World:
         result = task.result()
         faults = [f"{node.host.name}: {fault}" for node in self.brokers.values() for fault in node.faults]
         assert not faults, f"brokers hit fatal errors: {faults}"
+        self.universe._notes += [note for injector in self._injectors if (note := injector.note())]
         return result
 
     # --- Services ---
@@ -197,26 +199,9 @@ class World:
                 f"for_s must be positive and less than every_s, got for_s={for_s:g} and every_s={every_s:g}"
             )
         targets: Sequence[SimulatedNode | Service] = whom or tuple(self.brokers.values())
-        self._fault_tasks.append(asyncio.ensure_future(self._inject_faults(targets, every_s, for_s, how)))
-
-    async def _inject_faults(
-        self, whom: Sequence[SimulatedNode | Service], every_s: float, for_s: float, how: Sequence[str]
-    ) -> None:
-        rng = random.Random(f"trouble {self.universe.random.random()}")  # noqa: S311  deterministic by design
-        while True:
-            await asyncio.sleep(every_s - for_s)
-            target, kind, down_s = rng.choice(whom), rng.choice(how), for_s * rng.random()
-            if target.is_up and kind == "pause":
-                self.log(f"pauses {target.host.name} for {down_s:.1f} s")
-                target.host.pause()
-            elif target.is_up:
-                getattr(target, kind)()
-            await asyncio.sleep(down_s)
-            if kind == "pause":
-                target.host.resume()
-            elif not target.is_up:
-                target.start()
-            await asyncio.sleep(for_s - down_s)
+        injector = Injector(self.universe, targets, every_s, for_s, how)
+        self._injectors.append(injector)
+        self._fault_tasks.append(asyncio.ensure_future(injector.run()))
 
     def stop_faults(self) -> None:
         """Stop injecting faults, and restart or resume every broker and service that is down."""
