@@ -30,6 +30,7 @@ from blumfeld.storage.producer_state.state_manager import ProducerStates, replay
 from blumfeld.storage.segment.scan import BadBatch, scan
 
 _LOG_SUFFIX, _SNAPSHOT_SUFFIX = ".log", ".checkpoint"
+_INDEX_SUFFIXES = (".index", ".timeindex", ".txnindex")
 _LEFTOVER_SUFFIXES = (".deleted", ".cleaned", ".part")
 """Suffixes of files left by an interrupted deletion, compaction or snapshot. The next start removes these files."""
 _DEFAULTS = LogConfig()
@@ -95,6 +96,25 @@ def data_bytes(targets: Sequence[str]) -> int:
         elif suffix_of(path) == _LOG_SUFFIX:
             total += disk.size(path)
     return total
+
+
+def has_data_to_verify(path: str) -> bool:
+    """Return whether `verify` reads data at a path.
+
+    A directory needs a segment or a metadata snapshot that is not empty. A file given by name counts too, unless
+    it is skipped, or is an index, which is compared with its segment only in a directory.
+    """
+    disk = RealDisk()
+    if disk.is_directory(path):
+        children = (paths.join(path, name) for name in disk.list(path))
+        return any(has_data_to_verify(child) for child in children if disk.is_directory(child) or _is_data_file(child))
+    is_skipped = path.endswith(_LEFTOVER_SUFFIXES) and suffix_of(path) != _LOG_SUFFIX
+    return not is_skipped and suffix_of(path) not in _INDEX_SUFFIXES and disk.size(path) > 0
+
+
+def _is_data_file(path: str) -> bool:
+    """Return whether a file in a directory is verified as a segment or a metadata snapshot."""
+    return suffix_of(path) in (_LOG_SUFFIX, _SNAPSHOT_SUFFIX) and not path.endswith(_LEFTOVER_SUFFIXES)
 
 
 def _verify_file(path: str) -> Iterator[Problem]:

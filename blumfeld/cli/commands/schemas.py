@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -224,11 +225,30 @@ def check(client: RegistryClient, subject: str, as_json: bool, **source: Any) ->
         _reject(subject, reasons, as_json)
     has_versions = bool(_live_versions(client, subject))
     if not has_versions:
-        warn(f"{subject} has no versions to compare the schema with.")
+        warn(
+            f"not exercised: {subject} has no versions to compare the schema with. Unless the subject is new, look up "
+            "its name with `blumfeld schemas list`."
+        )
+    else:
+        _warn_of_level_none(client, subject)
     if as_json:
         _print_json(subject=subject, compatible=True, reasons=[])
     elif has_versions:
         click.echo(f"The schema is compatible with {subject}.")
+
+
+def _warn_of_level_none(client: RegistryClient, subject: str) -> None:
+    try:
+        level = client.compatibility_level(subject)
+    except RegistryError as error:  # a user who may check a schema may lack the right to read the config
+        warn(f"could not check whether the compatibility level of {subject} is NONE, which accepts any schema. {error}")
+        return
+    if level == "NONE":
+        warn(
+            f"not exercised: the compatibility level of {subject} is NONE, so the schema was compared with no version. "
+            f"To set a level, run `blumfeld schemas compatibility {shlex.quote(subject)} --set BACKWARD` with the same "
+            "registry."
+        )
 
 
 @command.command("delete")

@@ -373,7 +373,9 @@ def test_metadata_snapshot_is_printed_and_verified(tmp_path: Path) -> None:
             assert result.exit_code == 1, expected
             assert expected in result.output
     path.rename(f"{path}.part")
-    assert dump_lines(tmp_path, "--verify") == ["No problems found."], "an unfinished snapshot must be ignored"
+    warning, verdict = dump_lines(tmp_path, "--verify")
+    assert "no records to verify" in warning
+    assert verdict == "No problems found.", "an unfinished snapshot must be ignored"
 
 
 @pytest.mark.parametrize(
@@ -413,3 +415,17 @@ def test_dump_reports_the_position_of_corruption(log: Path) -> None:
     result = dump_log(log / "leader-epoch-checkpoint")
     assert result.exit_code == 1
     assert "invalid leader epoch checkpoint" in result.output
+
+
+@pytest.mark.parametrize("suffix", [".gz", ".deleted", ".cleaned", ""])
+def test_verify_warns_of_each_directory_without_a_readable_segment(log: Path, tmp_path: Path, suffix: str) -> None:
+    backup = tmp_path / "backup"
+    backup.mkdir()
+    Path(f"{data_file(backup)}{suffix}").write_bytes(b"never read" if suffix else b"")
+    warning, _ = dump_lines(log, backup, "--verify")
+    assert warning.startswith(f"Warning: not exercised: {backup} has no records")
+
+
+def test_verify_warns_of_an_index_only_without_a_segment(log: Path) -> None:
+    assert "not exercised" in dump_lines(data_file(log).with_suffix(".index"), "--verify")[0]
+    assert dump_lines(*log.iterdir(), "--verify") == ["No problems found."]

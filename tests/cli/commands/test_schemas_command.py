@@ -143,3 +143,19 @@ def test_registry_points_to_schemas(words: str, suggestion: str):
 @pytest.mark.parametrize("words", ["list:9092", "schemas", "--topic list kafka"])
 def test_registry_still_accepts_hosts(words: str):
     assert registry_command.make_context("registry", words.split()).params["servers"] == words.split()[-1]
+
+
+@pytest.mark.slow
+def test_check_warns_only_if_the_level_is_none_or_unknown(schemas, registry: RegistryClient, monkeypatch):
+    registry.register("lenient", '"string"')
+    registry.set_compatibility_level("lenient", "NONE")
+    advice = schemas("check", "lenient", "-", stdin='"int"').split("`")[1]
+    schemas(*advice.removeprefix("blumfeld schemas").split())
+    schemas("check", "lenient", "-", stdin='"int"', code=3)
+    assert schemas("check", "lenient", "-", stdin='"string"') == "The schema is compatible with lenient.\n"
+
+    def deny(*arguments: object) -> str:
+        raise RegistryError("Access is denied.")
+
+    monkeypatch.setattr(RegistryClient, "compatibility_level", deny)
+    assert "could not check whether" in schemas("check", "lenient", "-", stdin='"string"')
