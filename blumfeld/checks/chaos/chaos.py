@@ -24,6 +24,10 @@ if TYPE_CHECKING:
     from blumfeld.checks.chaos.explanations import Analysis
     from blumfeld.control.client import Control
 
+NOT_EXERCISED: Final = (
+    "not exercised: no fault reached an application. Connect a client that writes, fetches or commits, and is neither "
+    "exempt nor one of Blumfeld's own. A short run may need another seed or more kinds of fault."
+)
 SEED_VARIABLE: Final = "BLUMFELD_CHAOS_SEED"
 """The variable in which `blumfeld run --chaos` passes its seed to the command."""
 LIST_VARIABLES: Final = {name: f"BLUMFELD_CHAOS_{name.upper()}" for name in ("faults", "exempt", "replay")}
@@ -191,6 +195,14 @@ def _ask(control: Control, endpoint: str, **arguments: Any) -> Any:
     with suppress(ControlError):
         return control.send(endpoint, **arguments)
     return None
+
+
+def missed_application(report: Mapping[str, Any]) -> bool:
+    """Return whether a report from `ChaosRun` proves that no fault reached a client other than Blumfeld's own."""
+    from blumfeld.control.evidence.events import is_own_client
+
+    is_complete = not report["missing"] and report["count"] == len(report["faults"])
+    return is_complete and all(is_own_client(fault["client_id"] or "") for fault in report["faults"])
 
 
 def format_report(report: Mapping[str, Any], seed: int, explanation: Sequence[str]) -> str:

@@ -152,6 +152,8 @@ class RunChaos:
             "unfired": chaos.unfired(self.plan, self._faults),
         }
         click.echo(self._failure_text(report) if has_failed else _summary(report, seed), err=True)
+        if not has_failed and self.plan.replay is None and chaos.missed_application(report):
+            click.echo(f"  {chaos.NOT_EXERCISED}", err=True)
 
     def _failure_text(self, report: Mapping[str, Any]) -> str:
         from blumfeld.checks.chaos.verdict import summarise

@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field, fields
 from typing import Any, Final, NotRequired, TypedDict, get_args
 
 NO_RESPONSE: Final = "NO_RESPONSE"
 """The `error` of a request to which the client got no response."""
+_OWN_CLIENT_ID: Final = re.compile(r"blumfeld(-(testing|console|registry|cli|tools|seed|doctor|completion))?")
+
+
+def is_own_client(client_id: str) -> bool:
+    """Return whether a client ID belongs to one of Blumfeld's fixtures, services or commands."""
+    return _OWN_CLIENT_ID.fullmatch(client_id) is not None
 
 
 @dataclass(slots=True, kw_only=True)

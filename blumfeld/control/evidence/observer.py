@@ -48,6 +48,7 @@ from blumfeld.control.evidence.events import (
     Read,
     Setting,
     Write,
+    is_own_client,
     to_json,
 )
 from blumfeld.control.evidence.libraries import SIGNATURE_APIS
@@ -106,7 +107,6 @@ MAX_SCANNED_BATCHES: Final = 500
 _BATCH_HEADER: Final = struct.Struct(">qi11xi")
 """A batch's base offset, length and last offset delta."""
 _GROUP_RESOURCE: Final = 32
-_OWN_CLIENT_ID: Final = re.compile(r"blumfeld(-(testing|console|registry|cli|tools|seed|doctor|completion))?")
 
 
 class _Identity(TypedDict):
@@ -264,7 +264,7 @@ class Observer(Middleware):
         key = context.listener, context.connection_id
         connection = self._connections.pop(key, None)
         if connection is None:
-            is_own = _OWN_CLIENT_ID.fullmatch(context.client_id) is not None
+            is_own = is_own_client(context.client_id)
             if not is_own and is_internal_client(context.client_id):
                 return None
             if len(self._connections) >= MAX_CONNECTIONS:

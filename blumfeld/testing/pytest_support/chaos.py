@@ -119,6 +119,7 @@ class _ChaosPlugin:
             raise pytest.UsageError(f"cannot write the chaos log {error.filename}: {error.strerror}") from error
         self._fault_count = 0
         self._test_count = 0
+        self._missed_application = True
         self._failures: list[dict[str, Any]] = []
         self._notes: list[str] = [_SHARED_WARNING] if self._is_shared else []
 
@@ -226,6 +227,7 @@ class _ChaosPlugin:
             report.kafka_chaos = {  # pytest-xdist sends extra attributes to the main process
                 "count": injected["count"],
                 "unfired": injected["unfired"],
+                "missed_application": chaos.missed_application(injected),
                 "test": test,
                 "faults": faults if report.failed else [],
             }
@@ -268,6 +270,7 @@ class _ChaosPlugin:
             return
         self._fault_count += result["count"]
         self._test_count += result["count"] > 0
+        self._missed_application &= result["missed_application"]
         self._notes += [f"Did not fire in {report.nodeid}: {selector}" for selector in result["unfired"]]
         if result["faults"] and self._config.option.blumfeld_chaos_shrink:
             self._failures.append(result)
@@ -323,11 +326,9 @@ class _ChaosPlugin:
             f"{options.respell(self._config, '--kafka-chaos')}={self._plan.seed}",
             yellow=not self._fault_count,
         )
-        if not (self._fault_count or self._is_shared or self._plan.replay is not None):
+        if self._missed_application and not self._is_shared and self._plan.replay is None:
             terminalreporter.write_line(
-                "Chaos spares the `kafka` fixture's own client, so a test needs a client of its own that writes, "
-                "fetches or commits, and is not exempt.",
-                yellow=True,
+                f"Chaos spares the `kafka` fixture's own client, and was {chaos.NOT_EXERCISED}", yellow=True
             )
 
 

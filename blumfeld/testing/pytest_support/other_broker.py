@@ -60,9 +60,9 @@ class OtherBroker:
         if cluster and cluster in self._isolation.states and cluster.logs_requests and not is_self_contained:
             self._notes.add_for_first_test(
                 "a negative assertion passed, but no client other than the fixtures connected in this run, so the "
-                "service probably used another broker. Give it kafka.bootstrap_servers, or check the names in "
-                f"{ENV}. pytest applies that option only from the configuration file that it shows in its header, so "
-                "run a subproject's tests from its own directory.",
+                "service probably used another broker and was not exercised. Give it kafka.bootstrap_servers, or check "
+                f"the names in {ENV}. pytest applies that option only from the configuration file that it shows in its "
+                "header, so run a subproject's tests from its own directory.",
                 _NO_CLIENTS,
             )
 

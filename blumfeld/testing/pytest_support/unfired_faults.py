@@ -50,7 +50,10 @@ class UnfiredFaults:
             return
         unfired: list[Fault] = module.take_unfired()
         for fault in unfired:
-            self._summary.add(fault.what)
+            self._summary.add(
+                f"{fault.what}: not exercised, because it affected no request. Check its filters, and wait for the "
+                "application's request while the fault is active."
+            )
         misplaced = [fault.what for fault in unfired if module.is_injected_into(fault, self._isolation.session_broker)]
         if misplaced and marks.cluster_arguments(item) is not None:
             message = (
