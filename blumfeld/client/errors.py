@@ -98,7 +98,9 @@ class NoKafka(ClientError):
 
 
 class NoBroker(ClientError):
-    """No broker could be reached."""
+    """No broker could be reached. `timed_out` is true if at least one of them may only be slow."""
+
+    timed_out = False
 
 
 class OutOfReach(NoBroker):

@@ -76,7 +76,8 @@ async def list_topics(cluster: ClusterClient, as_json: bool, internal: bool) -> 
     Example:
       blumfeld topics list --internal
     """
-    topics = [topic for topic in (await cluster.metadata()).topics if internal or not topic.is_internal]
+    metadata = await cluster.retry(cluster.metadata, only_timeouts=True)
+    topics = [topic for topic in metadata.topics if internal or not topic.is_internal]
     gaps = Gaps(cluster)
     usage = await TopicUsage().read(gaps, topics) if sys.stdout.isatty() and not as_json else None
     show(

@@ -59,7 +59,7 @@ async def load_schemas(
 
 async def _is_topic_unused(cluster: ClusterClient) -> bool:
     """Return whether `_schemas` exists and has never had a record. A missing one is created like any other topic."""
-    if all(topic.name != SCHEMAS_TOPIC for topic in (await cluster.metadata()).topics):
+    if all(topic.name != SCHEMAS_TOPIC for topic in (await cluster.retry(cluster.metadata, only_timeouts=True)).topics):
         return False
     return not any((await Consumer(cluster).offsets(SCHEMAS_TOPIC, None, LATEST)).values())
 
