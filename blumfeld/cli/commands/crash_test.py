@@ -169,7 +169,7 @@ def command(
       kill-after-commit    Kill it after an offset commit is applied
       kill-before-txn-end  Kill it before a transaction is committed
       kill-after-txn-end   Kill it after a transaction is committed
-      sigterm              Send SIGTERM while the output is held
+      sigterm              Send SIGTERM while work is unfinished
       retry-output         Fail one output record retriably, and kill it
       reject-output        Reject one output record for good
       outage               Refuse connections for two seconds
