@@ -120,6 +120,10 @@ class Connection:
         if calls == 1:  # otherwise it has been false
             note_if_always_true("wait_until", condition, found)
 
+    def wait_for_broker(self) -> None:
+        """Wait until a broker responds. This fails as any other request does."""
+        self.run(self.client.retry(lambda: self.client.metadata([])))
+
     def first_offsets(self, topic: str) -> Mapping[int, int]:
         """Return where this test's records begin in each partition that has records of earlier tests."""
         if not self.view.hides or not self.view.starts:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
@@ -12,12 +12,15 @@ from blumfeld.control.client import ControlError
 from blumfeld.testing.faults.request_faults import running_brokers
 from blumfeld.testing.faults.undo import UndoHandle, is_in_block
 from blumfeld.testing.helpers import arguments, notices
+from blumfeld.testing.helpers.polling import now_s
 
 if TYPE_CHECKING:
     from blumfeld.testing.faults.targets import HasBrokers
     from blumfeld.testing.helpers.arguments import Seconds
 
 READ_TIMEOUT_S = 2.0
+"""How long to wait for one broker's time before the next broker is asked."""
+MAX_READS = 10
 
 advances_s: WeakKeyDictionary[HasBrokers, float] = WeakKeyDictionary()
 """The sum of the current test's advances for each cluster. The pytest plugin empties this after each test."""
@@ -25,13 +28,32 @@ _shared_changes: WeakKeyDictionary[HasBrokers, list[UndoHandle]] = WeakKeyDictio
 """The changes that fixtures with a wider scope have made since each cluster's clock last showed real time."""
 
 
-def adjusted_time_ms(cluster: HasBrokers) -> int | None:
+def adjusted_time_ms(cluster: HasBrokers, wait_for_broker: Callable[[], None]) -> int | None:
     """Return the brokers' time in Unix milliseconds if their clock is frozen or advanced.
 
-    Return None if the clock shows real time or no broker responds. The time is not cached, because the clock can also
-    be changed through the control port.
+    Return None if the clock shows real time, or no running broker has a control port. The time is not cached, because
+    the clock can also be changed through the control port. If all brokers are stalled or paused, they are asked again
+    after `wait_for_broker`.
+
+    Raises:
+        TimeoutError: If the brokers serve clients, but their control ports keep timing out.
     """
-    return next(adjusted_times_ms(cluster), None)
+    for _ in range(MAX_READS):
+        began_s = now_s()
+        running = [broker for broker in cluster.brokers.values() if broker.is_running]
+        are_paused = bool(running) and all(broker.is_paused for broker in running)
+        for time_ms in adjusted_times_ms(cluster):
+            return time_ms
+        has_failed_at_once = now_s() - began_s < READ_TIMEOUT_S / 2
+        if has_failed_at_once and not are_paused:
+            return None
+        wait_for_broker()
+    if are_paused:  # they respond, so the test has continued the processes without `resume`
+        return None
+    raise TimeoutError(
+        f"cannot read the brokers' clock for a record's timestamp: no control port responded within {READ_TIMEOUT_S:g} "
+        f"s in {MAX_READS} attempts. Reduce the machine's load"
+    )
 
 
 def adjusted_times_ms(cluster: HasBrokers) -> Iterator[int | None]:
