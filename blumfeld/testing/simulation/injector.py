@@ -67,13 +67,8 @@ class Injector:
         return None
 
     def _cause_and_fix(self) -> str:
-        if wrong := [target for target in self.targets if not isinstance(target, SimulatedNode | Service)]:
-            return (
-                f"a target has the type {type(wrong[0]).__name__}. Pass each broker or service as its own argument, "
-                "as in inject_faults(world.brokers[1], *world.services.values())"
-            )
-        if not (isinstance(self.how, Sequence) and self.how):
-            return '`how` is empty or is not a list. Pass a list, such as how=["kill"]'
+        if mistake := _find_wrong_argument(self.targets, self.how):
+            return mistake
         if self._error:
             return (
                 f"it raised {self._error}. If a broker was still starting or stopping, raise every_s, and let nothing "
@@ -85,3 +80,14 @@ class Injector:
             f"the test ended or called stop_faults before the first fault, which comes after "
             f"{self.every_s - self.for_s:g} simulated seconds. Run the test for longer, or lower every_s and for_s"
         )
+
+
+def _find_wrong_argument(targets: Sequence[object], how: object) -> str | None:
+    if wrong := [target for target in targets if not isinstance(target, SimulatedNode | Service)]:
+        return (
+            f"a target has the type {type(wrong[0]).__name__}. Pass each broker or service as its own argument, "
+            "as in inject_faults(world.brokers[1], *world.services.values())"
+        )
+    if not (isinstance(how, Sequence) and how):
+        return '`how` is empty or is not a list. Pass a list, such as how=["kill"]'
+    return None

@@ -153,7 +153,7 @@ class Network:
         """Yield a note for each host that ran nothing since a link to it was cut or slowed. All hosts must be off."""
         for host, since_s in self._first_fault_s.items():
             if host._last_exit_s < since_s:
-                given = repr(host.name) if isinstance(host.name, str | int) else f"<{type(host.name).__name__}>"
+                given = _describe_name(host.name)
                 names = [repr(other.name) for other in self._universe.hosts.values() if other._last_exit_s >= since_s]
                 yield (
                     f"not exercised: a link to the host {given} was cut or slowed, but that host ran nothing. Pass the "
@@ -162,3 +162,8 @@ class Network:
 
     # Earlier name, kept for compatibility.
     way = link
+
+
+def _describe_name(name: object) -> str:
+    """Describe what a test has passed as a host name, which may be a node ID or a service by mistake."""
+    return repr(name) if isinstance(name, str | int) else f"<{type(name).__name__}>"
