@@ -126,6 +126,9 @@ def _verify_file(path: str) -> Iterator[Problem]:
     except (UnreadableFileError, OSError) as error:
         yield Problem(path, str(error).removeprefix(f"{path}: "))
         return
+    for item in entries:
+        if item["kind"] == "batch" and not item["valid"]:
+            yield Problem(path, f"batch {item['base_offset']} at byte {item['position']}: CRC mismatch")
     if is_snapshot:
         yield from _verify_metadata_snapshot(path, entries)
     if suffix_of(path) == checkpoint.META_PROPERTIES:
@@ -139,10 +142,7 @@ def _verify_file(path: str) -> Iterator[Problem]:
 
 
 def _verify_metadata_snapshot(path: str, entries: list[Item]) -> Iterator[Problem]:
-    """Yield a problem for each CRC mismatch and for a missing header or footer in a metadata snapshot."""
-    for item in entries:
-        if item["kind"] == "batch" and not item["valid"]:
-            yield Problem(path, f"batch {item['base_offset']} at byte {item['position']}: CRC mismatch")
+    """Yield a problem for a missing header or footer in a metadata snapshot."""
     descriptions = [item.get("means", "") for item in entries if item["kind"] == "record"]
     if not descriptions or not descriptions[0].startswith(ControlType.SNAPSHOT_HEADER.name):
         yield Problem(path, "the snapshot does not start with a header record")

@@ -179,6 +179,10 @@ def test_copied_segment_may_have_any_name(log: Path, tmp_path: Path) -> None:
     copy.write_bytes(data_file(log).read_bytes())
     assert dump_lines(copy, "--records")[1:] == dump_lines(data_file(log), "--records")[1:]
     assert dump_lines(copy, "--verify") == ["No problems found."]
+    copy.write_bytes(copy.read_bytes()[:-1] + b"X")
+    result = dump_log(copy, "--verify")
+    assert result.exit_code == 1
+    assert "CRC mismatch" in result.output
 
 
 def test_metadata_and_offset_records_are_decoded(tmp_path: Path) -> None:
