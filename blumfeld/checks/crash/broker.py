@@ -8,6 +8,7 @@ import re
 import time
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.checks.crash import NotChecked
@@ -146,19 +147,7 @@ class Broker:
 
     def content_of(self, topic: str, record: Consumed | Message) -> Content:
         """Return the content of a record, decoded with its schemas if it has any."""
-        parts = {f"headers.{name}": record_json.text(value) for name, value in record.headers}
-        values = {}
-        for part, data in ("key", record.key), ("value", record.value):
-            parts[part] = None if data is None else data.decode(errors="replace")
-            with suppress(ValueError):
-                if decoded := self.serde and self.serde.decode(data, part, record.headers, as_json=True):
-                    parts[part] = exact_json.dumps(decoded.value, ensure_ascii=False)
-                    values[part] = decoded.value
-        data = b"\n".join(filter(None, [record.key, record.value, *(value for _, value in record.headers)]))
-        content = Content.of(topic, parts, data)
-        for part, value in values.items():
-            content = content.with_defaults(part, value)
-        return content
+        return record_content(topic, record, self.serde)
 
     def _topics(self) -> dict[str, int]:
         topics = self._await(self._cluster.retry(self._cluster.metadata)).topics
@@ -174,6 +163,24 @@ class Broker:
             if len(self._output) > MAX_OUTPUT_RECORDS or self._output_bytes > MAX_OUTPUT_BYTES:
                 limit = f"{MAX_OUTPUT_RECORDS} records or {MAX_OUTPUT_BYTES >> 20} MiB"
                 raise NotChecked(f"the service wrote more than {limit}; use fewer inputs")
+
+
+def record_content(topic: str, record: Consumed | Message, serde: Serde | None) -> Content:
+    """Return the content of a record, with the bytes of each part that `serde` does not decode."""
+    parts = {f"headers.{name}": record_json.text(value) for name, value in record.headers}
+    values = {}
+    for part, data in ("key", record.key), ("value", record.value):
+        parts[part] = None if data is None else data.decode(errors="replace")
+        with suppress(ValueError):
+            if decoded := serde and serde.decode(data, part, record.headers, as_json=True):
+                parts[part] = exact_json.dumps(decoded.value, ensure_ascii=False)
+                values[part] = decoded.value
+    data = b"\n".join(filter(None, [record.key, record.value, *(value for _, value in record.headers)]))
+    content = Content.of(topic, parts, data)
+    for part, value in values.items():
+        content = content.with_defaults(part, value)
+    raw = {f"headers.{name}": value for name, value in record.headers} | {"key": record.key, "value": record.value}
+    return replace(content, undecoded={part: data for part, data in raw.items() if data and part not in values})
 
 
 def _is_unconfirmed(event: Event) -> bool:

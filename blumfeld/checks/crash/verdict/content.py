@@ -27,6 +27,8 @@ MAX_ANCESTORS: Final = 10
 _WORD: Final = re.compile(r"[^\W_]+")
 _NUMBER: Final = re.compile(r"-?[0-9]{1,40}(\.[0-9]{1,40})?")
 _SEPARATORS: Final = re.compile(r"[\s|,;=()\x00-\x1f]+")
+_NOT_TEXT: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f\udc80-\udcff]")
+"""The control characters apart from tabs and line ends, and the surrogates that stand for invalid UTF-8."""
 
 
 class Reference(NamedTuple):
@@ -48,6 +50,7 @@ class Content:
         references: The parents of a table's row, as they were when the row was read.
         serials: The paths of a row's columns whose sequences the service has drawn numbers from.
         omitted: The paths of the Protobuf fields that have their default, which the record does not store.
+        undecoded: The bytes of each part of a record that no schema has decoded.
     """
 
     place: str
@@ -57,6 +60,7 @@ class Content:
     references: list[Reference] = field(default_factory=list, repr=False, compare=False)
     serials: frozenset[str] = field(default=frozenset(), repr=False, compare=False)
     omitted: frozenset[str] = field(default=frozenset(), repr=False, compare=False)
+    undecoded: Mapping[str, bytes] = field(default_factory=dict, repr=False, compare=False)
 
     @classmethod
     def of(cls, place: str, parts: Mapping[str, str | None], data: bytes = b"") -> Content:
@@ -84,6 +88,12 @@ class Content:
         """The phrases of all fields."""
         return phrases(self.text).union(*map(phrases, self.fields.values()))
 
+    @cached_property
+    def binary_parts(self) -> frozenset[str]:
+        """The undecoded parts that are not text."""
+        parts = self.undecoded.items()
+        return frozenset(part for part, data in parts if _NOT_TEXT.search(data.decode(errors="surrogateescape")))
+
     @property
     def key(self) -> frozenset[tuple[str, str]]:
         """The fields of the record's key."""
@@ -91,6 +101,11 @@ class Content:
 
     def __str__(self) -> str:
         return f"{place_name(self.place)}: {self.text}"
+
+
+def is_inside(path: str, parts: Iterable[str]) -> bool:
+    """Return whether a field is one of these parts, or lies inside one."""
+    return any(f"{path}.".startswith(f"{part}.") for part in parts)
 
 
 def is_topic(place: str) -> bool:

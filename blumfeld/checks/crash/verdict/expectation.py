@@ -29,7 +29,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
 
-from blumfeld.checks.crash.verdict.content import Content, has_rows, is_topic, number, place_name
+from blumfeld.checks.crash.verdict.content import Content, has_rows, is_inside, is_topic, number, place_name
 from blumfeld.checks.crash.verdict.fields import Effect, Fields
 from blumfeld.checks.crash.verdict.ownership import Column, Owner, Ownership
 from blumfeld.checks.crash.verdict.record import RunRecord
@@ -284,7 +284,11 @@ class Expectation:
         if not _have_same_cells(runs):
             return True
         last = [_last_of_each_key(cells) for cells in runs]
-        return _have_same_cells(last) and self._fields(stream, last).masked < self._fields(stream, runs).masked
+        if not _have_same_cells(last):
+            return False
+        of_last, masked = self._fields(stream, last), self._fields(stream, runs).masked
+        agreeing = (path for path in masked - of_last.masked if not is_inside(path, of_last.varying_parts))
+        return of_last.masked < masked and any(agreeing)
 
     def _is_notice(self, stream: Stream, runs: Sequence[Cells]) -> bool:
         """Return whether a topic has only one record, or one key, and no number that could come from the inputs."""

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
-from blumfeld.checks.crash.verdict.content import EMPTY, Content, number
+from blumfeld.checks.crash.verdict.content import EMPTY, Content, is_inside, number
 from blumfeld.checks.crash.verdict.ownership import Owner
 
 DAY_S: Final = 86_400
@@ -38,6 +38,8 @@ class Fields:
         unchecked: The masked fields that seem to depend on the inputs, so that the mask could hide a bug.
         copied: The fields that always repeat a value of one of the owner's inputs.
         ignored: The fields that the user has left out.
+        binary_parts: The keys, values and headers that are not always text.
+        varying_parts: Those of them whose bytes vary without a fault. Their text can still be equal by chance.
     """
 
     def __init__(
@@ -64,6 +66,9 @@ class Fields:
         for path, values in columns.items():
             if not is_selected(path, ignored):
                 self._classify(path, values, now_s)
+        self.binary_parts = {part for effects in runs for effect in effects for part in effect.content.binary_parts}
+        self.varying_parts = {part for part in self.binary_parts if _has_varying_bytes(runs, part)}
+        self.unchecked = {path for path in self.unchecked if not is_inside(path, self.binary_parts)}
         # Random bytes break into other words each time, so the position of a word means nothing.
         is_binary = any("\ufffd" in effect.content.text for effects in runs for effect in effects)
         self._is_opaque = is_binary and any(path.startswith("value") for path in self.masked)
@@ -139,6 +144,11 @@ class Fields:
     def _is_from_input(self, owner: Owner | None, value: str) -> bool:
         inputs = self._inputs if owner is None else [self._inputs[index] for index in owner.inputs]
         return any(value.lower() in content.phrases for content in inputs)
+
+
+def _has_varying_bytes(runs: Sequence[Sequence[Effect]], part: str) -> bool:
+    first, *others = (Counter((owner, content.undecoded.get(part)) for content, owner in effects) for effects in runs)
+    return any(other != first for other in others)
 
 
 def _omitted_by_chance(runs: Sequence[Sequence[Effect]]) -> set[str]:

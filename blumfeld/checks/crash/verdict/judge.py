@@ -6,7 +6,7 @@ record. A kill is no error. An input *may be repeated* if it was fetched twice, 
 
 Step 1 is in `dead_letters.py`, and step 4 in `values.py`. Within steps 2 to 5, the first matching rule applies. If a
 cell lacks an effect or has a changed one, nothing explains that, and its inputs are not committed, the outcome is
-`stuck` instead (`_if_committed`).
+`stuck` instead (`_if_committed`). `binary.py` adds to step 4 for data that is not text.
 
 Step 2 sets aside the cells that prove nothing:
 
@@ -58,10 +58,11 @@ from dataclasses import replace
 from itertools import pairwise
 from math import ceil
 
+from blumfeld.checks.crash.verdict.binary import BinaryJudge, bytes_note
 from blumfeld.checks.crash.verdict.content import Content, has_rows, number, place_name
 from blumfeld.checks.crash.verdict.dead_letters import DeadLetters
 from blumfeld.checks.crash.verdict.expectation import Cell, Difference
-from blumfeld.checks.crash.verdict.outcome import Evidence, Outcome, Result
+from blumfeld.checks.crash.verdict.outcome import KINDS, Evidence, Outcome, Result
 from blumfeld.checks.crash.verdict.record import RunRecord
 from blumfeld.checks.crash.verdict.values import Change, ValueJudge, changes_of
 
@@ -91,6 +92,7 @@ class _Judge:
         self._differences = list(self._expectation.differences(record.effects))
         self._letters = DeadLetters(evidence, record, self._differences)
         self._values = ValueJudge(evidence, record, self._letters, repeat)
+        self._binary = BinaryJudge(evidence, record, self._letters, repeat)
 
     def outcomes(self) -> Iterator[Outcome]:
         outcomes: list[Outcome] = []
@@ -105,10 +107,16 @@ class _Judge:
             else:
                 outcomes += (self._if_committed(cell, outcome) for outcome in self._judge_absent(difference))
                 outcomes += self._judge_additional(difference)
+        outcomes += self._judge_bytes({o.place for o in outcomes if o.result in ("lost", "wrong", "stuck")})
         lost = [outcome for outcome in outcomes if outcome.result == "lost"]
         for outcome in outcomes:
             doubt = self._doubt_about(outcome, lost) if outcome.result == "lost" else None
             yield outcome if doubt is None else replace(outcome, result="undecided", reason=doubt)
+
+    def _judge_bytes(self, faulty_places: set[str]) -> Iterator[Outcome]:
+        for outcome in self._binary.outcomes(faulty_places):
+            is_pending = outcome.result == "wrong" and not self._record.committed.issuperset(outcome.inputs)
+            yield bytes_note(outcome.place) if is_pending else outcome
 
     # --- Effects that prove nothing ---
 
@@ -117,8 +125,19 @@ class _Judge:
         are_letters = self._record.has_errors or any(map(self._expectation.ownership.mentioned, difference.unexpected))
         if are_letters and not difference.clean:
             return _outcome("explained", cell, difference.unexpected, f"the service also wrote to {name}")
+        if self._differs_only_in_bytes(difference):
+            return bytes_note(cell.place)
         effects = [*difference.absent, *difference.unexpected, *difference.repeated]
         return _outcome("counter", cell, effects, f"effects in {name} that name no input differ after a fault")
+
+    def _differs_only_in_bytes(self, difference: Difference) -> bool:
+        """Return whether a cell lacks no effect, and binary parts may hold its changes and the IDs of its repeats."""
+        changes = changes_of(self._expectation, difference)
+        if not difference.clean or difference.shortage > 0 or any(c.paths - self._binary.paths(c) for c in changes):
+            return False
+        has_binary_values = any("value" in effect.binary_parts for effect in difference.clean)
+        may_have_repeats = has_binary_values and not self._evidence.is_exactly_once
+        return may_have_repeats or len(difference.actual) == len(difference.clean)
 
     def _is_odd(self, difference: Difference) -> bool:
         """Return whether odd records account for a cell. They explain only part of a row that other keys share."""
@@ -149,7 +168,7 @@ class _Judge:
         elif leftovers:
             yield replace(_outcome("lost", cell, ()), effects=[f"the removal of {row}" for row in leftovers])
         elif difference.shortage > 0:
-            yield self._judge_missing(difference)
+            yield bytes_note(cell.place) if self._binary.is_misread(difference) else self._judge_missing(difference)
         else:
             yield from self._judge_changes(difference)
 
@@ -204,12 +223,22 @@ class _Judge:
         cell, changes = difference.cell, list(changes_of(self._expectation, difference))
         is_series = cell.is_shared and not has_rows(cell.place) and cell.stream not in self._expectation.tables
         if not is_series or difference.shortage == 0:
-            yield from map(self._values.judge, changes)
+            yield from (outcome for change in changes for outcome in self._judge_change(change))
             return
         # Additional updates shift the others, so only the last ones correspond.
         last = difference.clean[-1]
         paths = frozenset(self._expectation.changes(cell, last, difference.actual[-1]))
-        yield self._values.judge(Change(cell, last, difference.actual[-1], paths) if paths else changes[0])
+        yield from self._judge_change(Change(cell, last, difference.actual[-1], paths) if paths else changes[0])
+
+    def _judge_change(self, change: Change) -> Iterator[Outcome]:
+        """Judge the text and the binary parts of a change separately, so that neither casts doubt on the other."""
+        binary = replace(change, paths=self._binary.paths(change))
+        if text_paths := change.paths - binary.paths:
+            yield (outcome := self._values.judge(replace(change, paths=text_paths)))
+            if outcome.result in KINDS:
+                return
+        if binary.paths:
+            yield self._binary.review(binary, self._values.judge(binary))
 
     def _is_committed(self, cell: Cell) -> bool:
         """Return whether the inputs of a cell are committed, apart from those that no clean run commits."""
@@ -218,7 +247,7 @@ class _Judge:
 
     def _if_committed(self, cell: Cell, outcome: Outcome) -> Outcome:
         """Return the outcome, unless the service has not finished its inputs."""
-        if outcome.result in ("explained", "duplicated"):
+        if outcome.result in ("explained", "duplicated") and not outcome.needs:
             return outcome
         is_ever_committed = not self._evidence.clean[0].committed.isdisjoint(self._expectation.inputs_of(cell))
         is_behind = not self._is_committed(cell) and (is_ever_committed or outcome.result == "lost")
@@ -281,7 +310,8 @@ class _Judge:
     def _judge_additional(self, difference: Difference) -> Iterator[Outcome]:
         cell, name = difference.cell, place_name(difference.cell.place)
         may_repeat = self._record.may_repeat(self._expectation.inputs_of(cell))
-        if difference.repeated:
+        is_misread = len(difference.actual) == len(difference.clean) and self._binary.is_misread(difference)
+        if difference.repeated and not is_misread:
             yield self._judge_repeated(difference)
         if difference.absent or self._leftovers(difference):
             return
@@ -292,6 +322,9 @@ class _Judge:
                 is_interim = self._is_superseded(difference, [content])
                 if change.is_numeric and may_repeat and not self._record.excused and not is_interim:
                     yield self._values.repetition(change)
+                    continue
+                if change.paths == self._binary.paths(change) and not (may_repeat or self._evidence.is_exactly_once):
+                    yield bytes_note(cell.place)
                     continue
             unknown = _outcome("unknown", cell, [content], f"{name} has effects that no clean run had")
             if has_rows(cell.place) and cell.is_shared and not difference.clean and self._evidence.history is None:

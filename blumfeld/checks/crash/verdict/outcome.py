@@ -14,7 +14,8 @@ from blumfeld.checks.crash.verdict.record import RunRecord
 
 Kind = Literal["lost", "wrong", "stuck", "no-exit", "duplicated"]
 KINDS: Final[tuple[Kind, ...]] = get_args(Kind)
-Experiment = Literal["stepwise", "restart", "repeat"]
+Experiment = Literal["stepwise", "stepwise-again", "restart", "repeat"]
+"""A further run. `stepwise-again` replaces the stepwise run with a later one, which shows what time alone changes."""
 Result = Kind | Literal["explained", "unknown", "undecided", "counter"]
 """A finding, an explained difference, or one that is not checked.
 
@@ -46,6 +47,13 @@ class Evidence:
     def history(self) -> History | None:
         return History(self.expectation, self.stepwise) if self.stepwise else None
 
+    @property
+    def steady_restart(self) -> RunRecord | None:
+        """The restart run, provided that it committed its inputs without any redelivery."""
+        restart = self.restart
+        is_steady = restart and not restart.redeliveries and restart.committed >= self.clean[0].committed
+        return restart if is_steady else None
+
     def is_earlier_state(self, cell: Cell, effect: Content) -> bool:
         """Return whether an effect is as it was before any input, or as an earlier input left it."""
         versions = self.history.versions(cell) if self.history and cell.is_shared else ()
@@ -61,7 +69,7 @@ class Outcome:
         reason: The explanation, or the reason why there is none.
         inputs: The inputs concerned.
         effects: The effects concerned, as text.
-        needs: The experiment that could decide an outcome that is not checked.
+        needs: The experiment that could decide an outcome that is not checked, or a note about binary data.
         dead_letters: The places of the dead letters that explain the difference.
     """
 

@@ -24,6 +24,9 @@ apply these rules:
 - `_may_be_counter`: A number that counts in equal steps is no ID. Nor is a field with a name such as `count` or
   `offset`, unless the input's field has that name. Example: `{"n": 4}`, `{"n": 8}` and `{"n": 12}` do not belong to the
   orders 4, 8 and 12.
+- `_embedded`: Binary data has no separators, so an ID in it may be at any position, and touch other bytes. Example: a
+  record belongs to `o-7` although the random byte after that ID reads as `k`.
+- `_may_be_noise`: A short ID in binary data counts only if most effects have one. Example: a random byte reads as `7`.
 """
 
 from __future__ import annotations
@@ -31,14 +34,28 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from functools import lru_cache, partial
 from typing import Final, NamedTuple
 
-from blumfeld.checks.crash.verdict.content import MAX_ANCESTORS, Content, has_rows, number, phrases, with_ancestors
+from blumfeld.checks.crash.verdict.content import (
+    MAX_ANCESTORS,
+    Content,
+    has_rows,
+    is_inside,
+    number,
+    phrases,
+    with_ancestors,
+)
 from blumfeld.checks.crash.verdict.record import Snapshot
 
 MANY_IDS: Final = 3
 """The number of matching values from which even short ones are taken for IDs rather than for a coincidence."""
 MAX_KNOWN_EFFECTS: Final = 50_000
+MIN_EMBEDDED_LENGTH: Final = 3
+"""The length from which random bytes are unlikely to spell an ID."""
+MIN_UNMISTAKABLE_LENGTH: Final = 8
+"""The length from which an ID of only letters or only digits is unlikely to be a piece of another word or number."""
+_MSGPACK_STRING: Final = 0xA0
 _ANYWHERE: Final = ""
 _INDEX: Final = re.compile(r"\.\d+(?=\.|$)")
 _COUNTER: Final = re.compile(r"(?<!ac)count|processed|handled|offset|total|size", re.IGNORECASE)
@@ -68,6 +85,13 @@ class _Rule(NamedTuple):
     is_inherited: bool = False
 
 
+class _Embedded(NamedTuple):
+    """The IDs in binary data, and those that only seem to be there, as `o-10` does if a byte after `o-1` reads as 0."""
+
+    ids: frozenset[str]
+    misread: frozenset[str]
+
+
 class Ownership:
     """The rules that link effects to inputs, learned from the effects of one clean run.
 
@@ -86,6 +110,8 @@ class Ownership:
         self._owners: dict[str, list[Owner]] = defaultdict(list)
         for (text, column), indexes in found.items():
             self._owners[text].append(Owner(text, tuple(sorted(indexes)), column))
+        long_ids = [text.encode() for text in self._owners if len(text) >= MIN_EMBEDDED_LENGTH and text.isprintable()]
+        self._find_embedded = lru_cache(MAX_KNOWN_EFFECTS)(partial(_find_embedded, long_ids))
         self._rules: dict[str, list[_Rule]] = {}
         self._learn(with_ancestors(effects))
         self._rule_columns = {rule.column for rules in self._rules.values() for rule in rules}
@@ -113,7 +139,10 @@ class Ownership:
 
     def _find_named(self, effect: Content, rule: _Rule) -> list[Owner]:
         matches = [(path, owner) for path, owner in self._matches(effect) if owner.column == rule.column]
-        if not (found := {owner for path, owner in matches if path == rule.path}):
+        found = {owner for path, owner in matches if path == rule.path}
+        if not found and is_inside(rule.path, effect.binary_parts):
+            found = {owner for path, owner in matches if path == _ANYWHERE}
+        if not found:
             return []
         named = {owner for _, owner in matches if _is_distinctive_text(owner.id)}
         ordered = sorted(found | named, key=lambda o: (o in found, len(o.id), o), reverse=True)
@@ -123,7 +152,7 @@ class Ownership:
     def mentioned(self, effect: Content) -> set[int]:
         """Return the inputs that an effect such as a dead letter mentions anywhere, by its most specific IDs."""
         found = self.owners(effect)
-        for phrase in effect.phrases:
+        for phrase in effect.phrases | self._embedded(effect).ids:
             for owner in self._owners.get(phrase, ()):
                 if owner.column in self._rule_columns:
                     is_clear = _is_distinctive(owner.id)
@@ -143,15 +172,18 @@ class Ownership:
 
     def _matches(self, effect: Content) -> Iterator[tuple[str, Owner]]:
         """Yield each owner whose ID an effect contains, with the path."""
-        fields = list(_own_fields(effect))
+        fields, embedded = list(_own_fields(effect)), self._embedded(effect)
         for path, value in fields:
-            for phrase in phrases(value):
+            for phrase in phrases(value) - embedded.misread:
                 for owner in self._owners.get(phrase, ()):
                     yield path, owner
         anywhere = frozenset[str]().union(*(phrases(v) for _, v in fields)) if effect.references else effect.phrases
-        for phrase in anywhere & self._owners.keys():
+        for phrase in (anywhere & self._owners.keys()) - embedded.misread | embedded.ids:
             if _is_distinctive(phrase):
                 yield from ((_ANYWHERE, owner) for owner in self._owners[phrase])
+
+    def _embedded(self, effect: Content) -> _Embedded:
+        return self._find_embedded(b"\0".join(effect.undecoded[part] for part in sorted(effect.binary_parts)))
 
     def _learn(self, effects: Sequence[Content]) -> None:
         """Find the rules of each place. Those of child tables are found again until their parents' have settled."""
@@ -184,6 +216,8 @@ class Ownership:
     def _is_credible(self, rule: _Rule, found: Mapping[int, set[Owner]], effects: Sequence[Content]) -> bool:
         if rule.is_inherited:
             return True
+        if _may_be_noise(rule, found, effects):
+            return False
         owners = set().union(*found.values())
         if all(number(owner.id) is not None for owner in owners) and self._may_be_counter(rule, effects):
             return False
@@ -263,6 +297,35 @@ class Ownership:
         parent = next(parent for paths, parent in row.references if ",".join(paths) == rule.path)
         source = next(other for other in self._rules[parent.place] if self._apply(other, parent, depth))
         return self._rests_on_serial(source, parent, depth - 1)
+
+
+def _find_embedded(ids: Sequence[bytes], data: bytes) -> _Embedded:
+    """Find IDs in binary data. Of those at one position, the one after its length counts, or else the longest."""
+    lower, starts = data.lower(), defaultdict[int, list[bytes]](list)
+    for text in (text for text in ids if text in lower):
+        for match in re.finditer(re.escape(text), lower):
+            starts[match.start()].append(text)
+    found, misread = set[bytes](), set[bytes]()
+    for start, texts in starts.items():
+        longest = max(texts, key=len)
+        if sized := [text for text in texts if start and _is_length(data[start - 1], len(text))]:
+            found.add(max(sized, key=len))
+            misread.add(longest)
+        elif len(longest) >= MIN_UNMISTAKABLE_LENGTH or (not longest.isalpha() and number(longest.decode()) is None):
+            found.add(longest)
+    return _Embedded(frozenset(map(bytes.decode, found)), frozenset(map(bytes.decode, misread - found)))
+
+
+def _is_length(byte: int, length: int) -> bool:
+    """Return whether a byte gives the length of a string as Protobuf, Avro or MessagePack does."""
+    return byte in (length, 2 * length, _MSGPACK_STRING + length)
+
+
+def _may_be_noise(rule: _Rule, found: Mapping[int, set[Owner]], effects: Sequence[Content]) -> bool:
+    parts = [effects[position].binary_parts for position in found]
+    is_binary = all(parts) if rule.path == _ANYWHERE else all(is_inside(rule.path, binary) for binary in parts)
+    is_short = all(len(owner.id) < MIN_EMBEDDED_LENGTH for owners in found.values() for owner in owners)
+    return is_binary and is_short and len(found) <= len(effects) / 2
 
 
 def _own_fields(content: Content) -> Iterator[tuple[str, str]]:

@@ -73,6 +73,7 @@ MAX_SHOWN_FIELDS: Final = 3
 RETRIES: Final = 2
 """The number of retries of each input that the search for an explanation of a total allows."""
 FORGOTTEN: Final = "A restart without any redelivery changes them too."
+RECURS: Final = "A second run changed them too."
 _NO_RESTART_RUN: Final = "no run shows whether a restart alone changes it"
 _DIGITS: Final = re.compile(r"-?([0-9]+(?:\.[0-9]+)?)")
 
@@ -404,7 +405,7 @@ class ValueJudge:
         if self._repeat is None:
             return change.unknown("the run was not repeated", needs="repeat")
         if self._recurs(change):
-            return change.outcome(result, "A second run changed them too.")
+            return change.outcome(result, RECURS)
         return change.unknown("a second run did not show that again")
 
     def _recurs(self, change: Change) -> bool:
@@ -439,9 +440,7 @@ class ValueJudge:
     @cached_property
     def _restart_changes(self) -> list[Change]:
         """What a restart alone changes, if this run has had one."""
-        restart, committed = self._evidence.restart, self._evidence.clean[0].committed
-        is_steady = restart and not restart.redeliveries and restart.committed >= committed
-        return self._changes_in(restart) if is_steady and self._record.has_new_process else []
+        return self._changes_in(self._evidence.steady_restart) if self._record.has_new_process else []
 
     @property
     def _lacks_restart_run(self) -> bool:

@@ -172,7 +172,7 @@ class Bench:
             needs = {outcome.needs for outcome in outcomes} - {None}
             if not needs:
                 return outcomes
-            if "stepwise" in needs:
+            if needs & {"stepwise", "stepwise-again"}:
                 self.evidence = replace(self.evidence, stepwise=self.stepwise())
             elif "restart" in needs:
                 self.evidence = replace(self.evidence, restart=self.stepwise(RESTART_SHARES))
