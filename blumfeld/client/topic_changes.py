@@ -54,13 +54,18 @@ class _Attempts:
 
 
 class TopicCreation:
-    """The creation of one or more topics with one request. `created` has the names of those that succeeded."""
+    """The creation of one or more topics with one request. `created` has the names of those that succeeded.
 
-    def __init__(self, cluster: ClusterClient, topics: Sequence[CreateTopicsRequest.Topic]) -> None:
+    With `known_missing`, the caller has seen that the topics do not exist, which saves a Metadata request.
+    """
+
+    def __init__(
+        self, cluster: ClusterClient, topics: Sequence[CreateTopicsRequest.Topic], *, known_missing: bool = False
+    ) -> None:
         self._cluster = cluster
         self._pending = {topic.name: topic for topic in topics}
         self._attempts = _Attempts()
-        self._missing_before: set[str | None] | None = None
+        self._missing_before: set[str | None] | None = set(self._pending) if known_missing else None
         self.created: set[str] = set()
 
     async def run(self) -> None:

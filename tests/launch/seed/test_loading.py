@@ -60,9 +60,9 @@ def test_the_progress_names_what_each_request_is_for(kit):
     seed, steps = read_seed({"topics": {"old": {"records": ["a"]}, "new": {"records": ["a", "b"]}}}), []
     any_broker = kit._cluster.any_broker
 
-    def send(request):
+    def send(request, **options):
         steps.append(f"{type(request).__name__}: {seed.progress.describe()}")
-        return any_broker(request)
+        return any_broker(request, **options)
 
     kit._cluster.any_broker = send
     assert kit.universe.run(apply_seed(kit._cluster, seed)) == ["new"]
@@ -78,10 +78,10 @@ def test_the_progress_names_the_first_topic_of_each_batch(kit, monkeypatch):
     monkeypatch.setattr(loading, "BATCH_TOPICS", 2)
     seed, steps, any_broker = read_seed({"topics": ["a", "b", "c", "d"]}), [], kit._cluster.any_broker
 
-    def send(request):
+    def send(request, **options):
         if isinstance(request, CreateTopicsRequest):
             steps.append(seed.progress.describe().partition(" (")[0])
-        return any_broker(request)
+        return any_broker(request, **options)
 
     kit._cluster.any_broker = send
     kit.universe.run(apply_seed(kit._cluster, seed))
@@ -100,10 +100,10 @@ def test_topics_without_records_share_their_requests(kit, monkeypatch):
 def test_every_creation_gives_the_controller_the_timeout_of_the_client(kit):
     any_broker, timeouts_ms = kit._cluster.any_broker, []
 
-    def send(request):
+    def send(request, **options):
         if isinstance(request, CreateTopicsRequest):
             timeouts_ms.append(request.timeout_ms)
-        return any_broker(request)
+        return any_broker(request, **options)
 
     kit._cluster.any_broker = send
     load(kit, {"a": {}, "b": {}, "c": GOOD})
@@ -183,11 +183,11 @@ def test_a_kill_at_any_request_would_leave_at_most_one_topic_without_its_records
     any_broker, broker = kit._cluster.any_broker, kit._cluster.broker
     lacking, counts = set(), []
 
-    def create(request):
+    def create(request, **options):
         if isinstance(request, CreateTopicsRequest) and not request.validate_only:
             lacking.update(topic.name for topic in request.topics if topics[topic.name])
             counts.append(len(lacking))
-        return any_broker(request)
+        return any_broker(request, **options)
 
     async def produce(node, request, **options):
         response = await broker(node, request, **options)
@@ -221,10 +221,10 @@ def test_names_that_collide_are_rejected_within_one_seed(kit):
 def test_a_topic_that_another_client_creates_meanwhile_is_left_alone(kit):
     any_broker = kit._cluster.any_broker
 
-    async def create_first(request):
+    async def create_first(request, **options):
         if isinstance(request, CreateTopicsRequest) and len(request.topics) > 1 and not request.validate_only:
             await kit._cluster.create_topic("b")
-        return await any_broker(request)
+        return await any_broker(request, **options)
 
     kit._cluster.any_broker = create_first
     with pytest.raises(RequestFailed) as raised:

@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from blumfeld.client.admin import topic_settings
 from blumfeld.client.errors import RequestFailed
 from blumfeld.testing import existing_topic
 
@@ -27,7 +28,7 @@ CONFIGS = {"bytes": str(2**53 + 1), "ratio": "0.5", "flag": "true", "policy": "c
 )
 async def test_only_another_meaning_is_a_difference(monkeypatch, partitions, replicas, configs, difference):
     describe = AsyncMock(return_value=[SimpleNamespace(name=name, value=value) for name, value in CONFIGS.items()])
-    monkeypatch.setattr(existing_topic, "Configs", lambda _: Mock(describe=describe))
+    monkeypatch.setattr(topic_settings, "Configs", lambda _: Mock(describe=describe))
     client = Mock(topic=AsyncMock(return_value=Mock(partitions=[Mock(replica_nodes=[1, 2])])))
     with pytest.raises(RequestFailed, match=difference) if difference else nullcontext():
         await existing_topic.require_settings(client, "orders", partitions, replicas, configs)
