@@ -14,11 +14,12 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from blumfeld.client.admin.snapshots import RETRY_S
 from blumfeld.client.control_port import ControlError, decode_response, endpoint_url, no_response
 from blumfeld.env import web
 
 if TYPE_CHECKING:
-    from blumfeld.client.admin.snapshots import Steps
+    from blumfeld.client.admin.snapshots import Step, Steps
 
 TIMEOUT_S: Final = 10.0
 STEP_TIMEOUT_S: Final = 60.0
@@ -101,16 +102,22 @@ class Controls:
         The generator receives each response through `send` and each error through `throw`.
         """
         try:
-            node, endpoint, arguments = next(steps)
+            step = next(steps)
             while True:
                 try:
-                    response = await self._request(node, endpoint, arguments, STEP_TIMEOUT_S)
+                    response = await self._run_step(step)
                 except BaseException as error:  # noqa: BLE001  the generator cleans up and re-raises the error
-                    node, endpoint, arguments = steps.throw(error)
+                    step = steps.throw(error)
                 else:
-                    node, endpoint, arguments = steps.send(response)
+                    step = steps.send(response)
         except StopIteration:
             return
+
+    async def _run_step(self, step: Step[int] | None) -> Any:
+        if step is None:
+            await asyncio.sleep(RETRY_S)
+            return asyncio.get_running_loop().time()
+        return await self._request(*step, STEP_TIMEOUT_S)
 
     async def ask_each(self, endpoint: str, /, **arguments: Any) -> NodeResponses:
         """Call a control endpoint on all nodes concurrently, and return each node's response or error.

@@ -45,7 +45,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
 from blumfeld.protocol.messages.broker_registration import BrokerRegistrationRequest
-from blumfeld.protocol.messages.metadata_log import AbortTransactionRecord
+from blumfeld.protocol.messages.metadata_log import AbortTransactionRecord, NoOpRecord
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -103,7 +103,8 @@ class _PendingResponse(NamedTuple):
 
     offset: int
     future: asyncio.Future[Any]
-    request: Request
+    request: Request | None
+    """None for a `write`, which has no error response."""
     response: Any
 
 
@@ -274,14 +275,30 @@ class QuorumController:
         if self._term is not None:
             self._liveness_probe.on_connection_lost(connection_id)
 
-    def write(self, decide: PeriodicDecider) -> int | None:
-        """Run a request handler and append its metadata records. Only the control port and tests use this.
+    def write(self, decide: PeriodicDecider) -> asyncio.Future[int | None]:
+        """Run a decider and append its metadata records. Only the control port and tests use this.
 
-        Return the offset of the last appended record, or None if the controller is not active.
+        A decider whose response is true has written partitions whose leaders may not match the brokers' states.
+
+        Returns:
+            A future for the offset of the last record, once that is committed. Its result is None if the controller is
+            not active or resigns first. The next controller may still commit the records.
         """
-        if self._term is None or not self._run(self._term, decide, self._now()):
-            return None
-        return self._last_appended
+        future: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
+        if (term := self._term) is not None:
+            decision = decide(self._controller_state(term, _INTERNAL_CONTEXT))
+            records = decision.records
+            if not records and len(self._settings.voter_ids) > 1:
+                records = [NoOpRecord()]  # Only a commit proves that no other controller has newer metadata.
+            if not records or self._append(term, records, atomic=decision.atomic):
+                if decision.response:
+                    term.periodic.reschedule(term.periodic.reconcile, self._now())
+                    self._schedule_timer()
+                self._pending.append(_PendingResponse(self._last_appended, future, None, self._last_appended))
+                self._complete_pending()
+                return future
+        future.set_result(None)
+        return future
 
     async def stop(self) -> None:
         """Fail pending requests with NOT_CONTROLLER and stop all background tasks."""
@@ -380,7 +397,8 @@ class QuorumController:
         pending, self._pending = self._pending, deque()
         for entry in pending:
             if not entry.future.done():
-                entry.future.set_result(error_response(entry.request, ErrorCode.NOT_CONTROLLER))
+                request = entry.request
+                entry.future.set_result(None if request is None else error_response(request, ErrorCode.NOT_CONTROLLER))
 
     def _controller_state(self, term: _Term, context: ControllerContext) -> ControllerState:
         return ControllerState(

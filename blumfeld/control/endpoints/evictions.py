@@ -62,8 +62,13 @@ class Evictions:
             self._record(machine, group_id, None)
         return bool(groups or self.stale.members)
 
-    def after_hold(self) -> None:
-        """Stop tracking the members that are still in their groups, because the hold was not for a reset."""
+    def after_hold(self, held_s: float) -> None:
+        """Stop tracking the members that are still in their groups, because the hold was not for a reset.
+
+        The others get `held_s` more seconds for their heartbeats, which were held too.
+        """
+        for member in self.stale.members.values():
+            member.heartbeat_deadline_s += held_s
         for machine, group_id in self._groups():
             for member_id in (machine.groups.get(group_id) or machine.modern[group_id]).members:
                 self.stale.members.pop(member_id, None)

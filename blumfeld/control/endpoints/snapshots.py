@@ -1,7 +1,8 @@
 """The `snapshots` endpoints, which save and restore a cluster's state while client request handling is paused.
 
 To save, call `state/hold`, `snapshots/save` and `state/release`. To restore, call `state/hold`, `state/clear`,
-`snapshots/write-logs` on every broker, `snapshots/publish` on the active controller, and `state/release`.
+`snapshots/write-logs` on every broker, `snapshots/publish` on the active controller, and `state/release`. If
+`snapshots/publish` returns null there, begin again.
 
 `snapshots/write-logs` writes the saved partition logs to the broker's log directories. `snapshots/publish` then
 recreates the topics in the metadata, and the brokers use those logs for them. The topics keep their IDs but get new
@@ -22,15 +23,19 @@ from typing import TYPE_CHECKING, Any
 from blumfeld.cluster.controller.decision import Decision
 from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.control.endpoints.state import (
+    RequestHold,
     clear,
+    commit,
     config_removal_records,
     hold,
     release,
+    require_commit,
     require_single_node,
     topic_removal_records,
     wait_for_offset,
 )
 from blumfeld.control.node import BadRequest
+from blumfeld.control.restored_logs import RestoredLogs
 from blumfeld.protocol.batch import CONTROL_FLAG, TRANSACTIONAL_FLAG, RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
@@ -135,9 +140,19 @@ async def write_logs(node: Node, *, name: str, offset: int) -> None:
     """
     saved = node.component(_Snapshots).named(name)
     await wait_for_offset(node, offset)
+    restored = node.component(RestoredLogs)
+    async with restored.lock:
+        restored.discard_unpublished()
+        restored.cleared_offset = offset
+        await _write_logs(node, saved, restored)
+
+
+async def _write_logs(node: Node, saved: _Snapshot, restored: RestoredLogs) -> None:
     topics, own_id = saved.image.topics.by_id, node.member.node_id
     for (topic_id, index), found in saved.logs.items():
         topic = topics[topic_id]
+        if topic.name in node.member.image.topics.ids:
+            return  # a replica owns this log, and `publish` will refuse
         log = node.logs.create(
             topic.name,
             index,
@@ -145,6 +160,7 @@ async def write_logs(node: Node, *, name: str, offset: int) -> None:
             saved.image.configs.of_topic(topic.name),
             directory_id=topic.partitions[index].directory(own_id),
         )
+        restored.logs.append(log)
         if found.base_offset:
             log.truncate_and_start_at(found.base_offset)
         for chunk in found.chunks:
@@ -159,29 +175,36 @@ async def write_logs(node: Node, *, name: str, offset: int) -> None:
         await yield_to_loop()
 
 
-def publish(node: Node, *, name: str) -> int | None:
-    """Restore a snapshot's metadata. Return the metadata log offset, or null if this is not the active controller."""
+async def publish(node: Node, *, name: str) -> int | None:
+    """Restore a snapshot's metadata. Return the committed offset, or null if this is not the active controller.
+
+    The result is also null if a saved topic has been created since `state/clear`, by a delayed request or an earlier
+    attempt. Replacing that topic would delete the logs.
+    """
     saved = node.component(_Snapshots).named(name).image
+    if node.controller is None or any(topic in saved.topics.ids for topic in node.controller.image.topics.ids):
+        return None
 
     def decide(turn: ControllerState) -> Decision[Any]:
-        return Decision([*_removal_records(turn.image, saved), *_restore_records(saved, turn.next_offset)], None)
+        records = [*_removal_records(turn.image, saved), *_restore_records(saved, turn.next_offset)]
+        have_brokers_changed = turn.image.cluster is not saved.cluster  # one may have been fenced, then or now
+        return Decision(records, have_brokers_changed)
 
-    return None if node.controller is None else node.controller.write(decide)
+    return await commit(node, decide)
 
 
 async def restore(node: Node, *, name: str) -> None:
     """Restore a snapshot and discard all later changes (single broker only)."""
     require_single_node(node)
     node.component(_Snapshots).named(name)
-    offset = None
-    hold(node)
-    try:
-        cleared = clear(node)
-        assert cleared is not None, "the only controller is always active"
-        await write_logs(node, name=name, offset=cleared)
-        offset = publish(node, name=name)
-    finally:
-        await release(node, offset=-1 if offset is None else offset)
+    offset = -1
+    async with node.component(RequestHold).lock:
+        hold(node)
+        try:
+            await write_logs(node, name=name, offset=require_commit(await clear(node)))
+            offset = require_commit(await publish(node, name=name))
+        finally:
+            await release(node, offset=offset)
 
 
 def _removal_records(image: MetadataImage, saved: MetadataImage) -> Iterator[Record]:

@@ -1,9 +1,11 @@
 """The `state` endpoints, which delete a cluster's topics and other state while client request handling is paused.
 
 Call `state/hold` on every broker, then `state/clear` on the active controller, and then `state/release` on every broker
-with the metadata offset that `clear` returned.
+with the metadata offset that `clear` returned. If every node returns null, an election is in progress: begin again.
 
-Invariant: a broker releases held requests by itself after `MAX_HOLD_S` seconds.
+Invariants:
+- A returned metadata offset is committed. After an election, an uncommitted offset can belong to another record.
+- A broker releases held requests by itself `MAX_HOLD_S` seconds after the last `state/hold`.
 """
 
 from __future__ import annotations
@@ -17,10 +19,12 @@ from blumfeld.cluster.controller.decision import Decision
 from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.control.endpoints.evictions import Evictions
 from blumfeld.control.node import BadRequest
+from blumfeld.control.restored_logs import RestoredLogs
 from blumfeld.protocol.messages.metadata_log import ClientQuotaRecord, ConfigRecord, RemoveTopicRecord
 
 if TYPE_CHECKING:
     from blumfeld.cluster.controller.decision import ControllerState
+    from blumfeld.cluster.controller.periodic import PeriodicDecider
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.control.node import Node
     from blumfeld.protocol.schema import Record
@@ -40,11 +44,15 @@ class RequestHold:
         self._timer: asyncio.TimerHandle | None = None
         self.had_members = False
         """Whether this broker coordinated any consumers when the last hold began."""
+        self.began_s = 0.0
+        self.lock = asyncio.Lock()
+        """Held during a single node's reset or restore, which keeps running if its caller is interrupted."""
 
     def hold(self) -> None:
-        """Keep receiving client requests, but do not start handling them."""
-        if self._node.broker is not None:
+        """Keep receiving client requests, but do not start handling them. A second call extends the hold."""
+        if self._node.broker is not None and self._timer is None:
             self.had_members = self._node.component(Evictions).before_reset()
+            self.began_s = self._node.member.env.clock.monotonic()
         for listener in self._node.listeners:
             listener.hold()
         self._cancel()
@@ -63,9 +71,10 @@ class RequestHold:
             self._timer = None
 
 
-def hold(node: Node) -> None:
-    """Hold all client requests until `state/release` is called, for at most 30 seconds."""
+def hold(node: Node) -> int:
+    """Hold all client requests until `state/release`, for at most 30 seconds. Return this node's metadata offset."""
     node.component(RequestHold).hold()
+    return node.member.image.offset
 
 
 async def release(node: Node, *, offset: int = -1) -> None:
@@ -75,6 +84,7 @@ async def release(node: Node, *, offset: int = -1) -> None:
         broker = node.broker
         if broker is None:
             return
+        await node.component(RestoredLogs).on_release(offset)
         if node.component(RequestHold).had_members:
             # Without its topic, the coordinator rejects commits with NOT_COORDINATOR. librdkafka then waits for another
             # broker to become the coordinator, which never happens.
@@ -83,7 +93,7 @@ async def release(node: Node, *, offset: int = -1) -> None:
         while broker.groups.runtime.is_loading:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
         if node.component(RequestHold).had_members:
-            node.component(Evictions).after_hold()
+            node.component(Evictions).after_hold(broker.env.clock.monotonic() - node.component(RequestHold).began_s)
     finally:
         node.component(RequestHold).release()
 
@@ -97,10 +107,10 @@ async def wait_for_offset(node: Node, offset: int) -> None:
         raise BadRequest(f"timed out waiting for broker {broker.node_id} to reach metadata offset {offset}")
 
 
-def clear(node: Node) -> int | None:
+async def clear(node: Node) -> int | None:
     """Delete all topics, group state, transaction state, dynamic configs and quotas.
 
-    Return the offset of the change in the metadata log, or None if this node is not the active controller.
+    Return the offset of the committed change in the metadata log, or None if this node is not the active controller.
     """
 
     def decide(turn: ControllerState) -> Decision[Any]:
@@ -111,18 +121,42 @@ def clear(node: Node) -> int | None:
         )
         return Decision([*topic_removal_records(turn.image), *config_removal_records(turn.image), *reapplied], None)
 
-    return None if node.controller is None else node.controller.write(decide)
+    return await commit(node, decide)
+
+
+async def commit(node: Node, decide: PeriodicDecider) -> int | None:
+    """Write metadata records, and return their last offset once they are committed.
+
+    Return None if this node is not the active controller, or cannot confirm the commit. It may still happen.
+    """
+    if node.controller is None:
+        return None
+    committed = node.controller.write(decide)
+    if not committed.done():
+        await asyncio.wait([committed], timeout=METADATA_WAIT_MS / 1000)
+    return committed.result() if committed.done() else None
+
+
+def require_commit(offset: int | None) -> int:
+    """Return the result of `commit` on a single node. Raises `BadRequest` if it is None."""
+    if offset is None:
+        raise BadRequest(
+            "this node could not commit the change, which may be incomplete: check that it is the active controller "
+            "and that its disk works, then retry"
+        )
+    return offset
 
 
 async def reset(node: Node) -> None:
     """Delete all topics, groups, transactions, dynamic configs and quotas (single broker only)."""
     require_single_node(node)
-    offset = None
-    hold(node)
-    try:
-        offset = clear(node)
-    finally:
-        await release(node, offset=-1 if offset is None else offset)
+    offset = -1
+    async with node.component(RequestHold).lock:
+        hold(node)
+        try:
+            offset = require_commit(await clear(node))
+        finally:
+            await release(node, offset=offset)
 
 
 def require_single_node(node: Node) -> None:

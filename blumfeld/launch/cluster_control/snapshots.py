@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.client.admin import snapshots
 from blumfeld.control.client import ControlError
+from blumfeld.env.unpatched import real_time, sleep
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -32,16 +33,24 @@ def restore(nodes: Sequence[Control], name: str) -> None:
     _run_steps(snapshots.restore(nodes, name))
 
 
+def _run_step(step: snapshots.Step[Control] | None) -> Any:
+    if step is None:
+        sleep(snapshots.RETRY_S)
+        return real_time.monotonic()
+    node, endpoint, arguments = step
+    return node.call(endpoint, **arguments)
+
+
 def _run_steps(steps: snapshots.Steps[Control]) -> None:
     try:
-        node, endpoint, arguments = next(steps)
+        step = next(steps)
         while True:
             try:
-                response: Any = node.call(endpoint, **arguments)
+                response = _run_step(step)
             except BaseException as error:  # noqa: BLE001  the generator cleans up and re-raises the error
-                node, endpoint, arguments = steps.throw(error)
+                step = steps.throw(error)
             else:
-                node, endpoint, arguments = steps.send(response)
+                step = steps.send(response)
     except StopIteration:
         return
     except snapshots.SnapshotError as error:
