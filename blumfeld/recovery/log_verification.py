@@ -30,7 +30,9 @@ from blumfeld.storage.producer_state.state_manager import ProducerStates, replay
 from blumfeld.storage.segment.scan import BadBatch, scan
 
 _LOG_SUFFIX, _SNAPSHOT_SUFFIX = ".log", ".checkpoint"
-_INDEX_SUFFIXES = (".index", ".timeindex", ".txnindex")
+_SEGMENT_SUFFIXES = (_LOG_SUFFIX, ".index", ".timeindex", ".txnindex")
+_BOOTSTRAP_FILE = "bootstrap.checkpoint"
+"""The batches that formatting writes, which belong to no log."""
 _LEFTOVER_SUFFIXES = (".deleted", ".cleaned", ".part")
 """Suffixes of files left by an interrupted deletion, compaction or snapshot. The next start removes these files."""
 _DEFAULTS = LogConfig()
@@ -98,23 +100,41 @@ def data_bytes(targets: Sequence[str]) -> int:
     return total
 
 
-def has_data_to_verify(path: str) -> bool:
-    """Return whether `verify` reads data at a path.
+def without_records(targets: Sequence[str]) -> list[str]:
+    """Return the targets to warn about after `verify` found no problem, because it read no records in them.
 
-    A directory needs a segment or a metadata snapshot that is not empty. A file given by name counts too, unless
-    it is skipped, or is an index, which is compared with its segment only in a directory.
+    A pattern such as `data/*` or `orders-0/*` also matches empty partitions and indexes. So if any target has
+    records, only directories without a segment are returned.
     """
     disk = RealDisk()
+    files = {target: list(_verified_files(disk, target)) for target in targets}
+    unread = [target for target in files if not any(map(_has_batch, files[target]))]
+    if len(unread) < len(files):
+        return [path for path in unread if disk.is_directory(path) and _LOG_SUFFIX not in map(suffix_of, files[path])]
+    # A file such as meta.properties never has records, and was verified completely.
+    return [
+        path for path in unread if disk.is_directory(path) or suffix_of(path) in _SEGMENT_SUFFIXES or not files[path]
+    ]
+
+
+def _verified_files(disk: RealDisk, path: str) -> Iterator[str]:
+    """Yield the files at or below a path that `verify` opens."""
     if disk.is_directory(path):
-        children = (paths.join(path, name) for name in disk.list(path))
-        return any(has_data_to_verify(child) for child in children if disk.is_directory(child) or _is_data_file(child))
-    is_skipped = path.endswith(_LEFTOVER_SUFFIXES) and suffix_of(path) != _LOG_SUFFIX
-    return not is_skipped and suffix_of(path) not in _INDEX_SUFFIXES and disk.size(path) > 0
+        for name in disk.list(path):
+            child = paths.join(path, name)
+            if disk.is_directory(child) or not name.endswith(_LEFTOVER_SUFFIXES):
+                yield from _verified_files(disk, child)
+    elif suffix_of(path) == _LOG_SUFFIX or not path.endswith(_LEFTOVER_SUFFIXES):
+        yield path
 
 
-def _is_data_file(path: str) -> bool:
-    """Return whether a file in a directory is verified as a segment or a metadata snapshot."""
-    return suffix_of(path) in (_LOG_SUFFIX, _SNAPSHOT_SUFFIX) and not path.endswith(_LEFTOVER_SUFFIXES)
+def _has_batch(path: str) -> bool:
+    """Return whether a file starts with a batch of a log. A copied segment can have any name."""
+    try:
+        first = next(read(path), None)
+    except (UnreadableFileError, OSError):  # another kind of file, or one that a running broker has deleted
+        return False
+    return first is not None and first["kind"] == "batch" and paths.name(path) != _BOOTSTRAP_FILE
 
 
 def _verify_file(path: str) -> Iterator[Problem]:

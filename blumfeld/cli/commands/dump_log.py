@@ -6,7 +6,6 @@ import json
 import sys
 from contextlib import suppress
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Any
 
 import click
@@ -111,7 +110,7 @@ def _dump(path: str, records: bool, values: str, as_json: bool) -> None:
 
 
 def _verify(files: list[str], as_json: bool) -> None:
-    from blumfeld.recovery.log_verification import data_bytes, has_data_to_verify, verify
+    from blumfeld.recovery.log_verification import data_bytes, verify, without_records
 
     problems = 0
     with ProgressBar("verifying", data_bytes(files), BYTES) as bar:
@@ -123,14 +122,11 @@ def _verify(files: list[str], as_json: bool) -> None:
         if not as_json:
             click.echo(f"{problems} problem{'s' if problems > 1 else ''}", err=True)
         sys.exit(1)
-    # Files count together, because a pattern such as `orders-0/*` also matches indexes and an empty active segment.
-    has_verified_file = any(has_data_to_verify(path) for path in files if Path(path).is_file())
-    for path in files:
-        if not (has_data_to_verify(path) if Path(path).is_dir() else has_verified_file):
-            warn(
-                f"not exercised: {path} has no records to verify. Give a directory with segments that are neither "
-                "empty nor archived, and have names such as 00000000000000000000.log."
-            )
+    for path in without_records(files):
+        warn(
+            f"not exercised: {path} has no records to verify. Give a directory with segments that are not empty, and "
+            "unpack archives first."
+        )
     if not as_json:
         click.echo("No problems found.")
 

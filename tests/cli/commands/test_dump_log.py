@@ -421,11 +421,11 @@ def test_dump_reports_the_position_of_corruption(log: Path) -> None:
     assert "invalid leader epoch checkpoint" in result.output
 
 
-@pytest.mark.parametrize("suffix", [".gz", ".deleted", ".cleaned", ""])
+@pytest.mark.parametrize("suffix", [".gz", ".deleted", ".cleaned"])
 def test_verify_warns_of_each_directory_without_a_readable_segment(log: Path, tmp_path: Path, suffix: str) -> None:
     backup = tmp_path / "backup"
     backup.mkdir()
-    Path(f"{data_file(backup)}{suffix}").write_bytes(b"never read" if suffix else b"")
+    Path(f"{data_file(backup)}{suffix}").write_bytes(b"never read")
     warning, _ = dump_lines(log, backup, "--verify")
     assert warning.startswith(f"Warning: not exercised: {backup} has no records")
 
@@ -433,3 +433,21 @@ def test_verify_warns_of_each_directory_without_a_readable_segment(log: Path, tm
 def test_verify_warns_of_an_index_only_without_a_segment(log: Path) -> None:
     assert "not exercised" in dump_lines(data_file(log).with_suffix(".index"), "--verify")[0]
     assert dump_lines(*log.iterdir(), "--verify") == ["No problems found."]
+
+
+def test_verify_warns_of_an_empty_partition_only_if_it_read_no_other(log: Path) -> None:
+    empty = log.with_name("topic-1")
+    empty.mkdir()
+    data_file(empty).touch()
+    (empty / "leader-epoch-checkpoint").write_text("0\n0\n")
+    assert "not exercised" in dump_lines(empty, "--verify")[0]
+    assert "not exercised" in dump_lines(*empty.iterdir(), "--verify")[0]
+    assert dump_lines(log, empty, "--verify") == ["No problems found."]
+
+
+@pytest.mark.parametrize(("name", "warns"), [("copy.log", False), ("bootstrap.checkpoint", True)])
+def test_verify_counts_a_renamed_segment_in_a_directory(log: Path, tmp_path: Path, name: str, warns: bool) -> None:
+    backup = tmp_path / "backup"
+    backup.mkdir()
+    (backup / name).write_bytes(data_file(log).read_bytes())
+    assert ("not exercised" in dump_lines(backup, "--verify")[0]) == warns
