@@ -54,8 +54,6 @@ class Host:
         """Called after each iteration of the host's event loop, for example to check invariants."""
         self._dead_tasks: list[str] | None = None
         """On a service's host, a description of each task that ended with an exception that nothing retrieved."""
-        self._last_exit_s = float("-inf")
-        """The monotonic time at which the host's last process ended."""
         self._last_port = FIRST_EPHEMERAL_PORT
 
     def next_port(self) -> int:
@@ -72,6 +70,7 @@ class Host:
         """
         if self.loop is None:
             self.loop = SimulatedLoop(self)  # type: ignore[abstract]  # the missing methods raise NotImplementedError
+            self.universe.network._on_process_start(self)
             if not self.is_on:
                 self.is_on = True
                 self.universe.network.host_is_on(self)
@@ -120,7 +119,6 @@ class Host:
     def _end(self) -> SimulatedLoop | None:
         loop, self.loop = self.loop, None
         if loop is not None:
-            self._last_exit_s = self.universe.now
             self.universe.abandon(loop)
             loop.end()
             self.listening.clear()

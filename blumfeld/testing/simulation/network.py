@@ -87,8 +87,10 @@ class Network:
     def __init__(self, universe: Universe) -> None:
         self._universe = universe
         self._links: dict[tuple[Host, Host], Link] = {}
-        self._first_fault_s: dict[Host, float] = {}
-        """The monotonic time at which each host first had a link cut or slowed."""
+        self._faulty_hosts: set[Host] = set()
+        """The hosts with a link that was cut or slowed since the last `heal`."""
+        self._ran_during_fault: dict[Host, bool] = {}
+        """For each host that ever had such a link, whether it ran a process meanwhile."""
 
     def link(self, source: Host, target: Host) -> Link:
         """Return the link from one host to another, creating it on first use."""
@@ -131,6 +133,7 @@ class Network:
 
     def heal(self) -> None:
         """Remove all cuts and added latency."""
+        self._faulty_hosts.clear()
         for link in self._links.values():
             link.is_cut = False
             link.cut_ports.clear()
@@ -146,18 +149,23 @@ class Network:
     def _between(self, one: str, other: str, *, one_way: bool) -> list[Link]:
         hosts = self._universe.host(one), self._universe.host(other)
         for host in hosts:
-            self._first_fault_s.setdefault(host, self._universe.now)
+            self._faulty_hosts.add(host)
+            self._ran_during_fault[host] = self._ran_during_fault.get(host, False) or host.loop is not None
         return [self.link(*hosts)] if one_way else [self.link(*hosts), self.link(*hosts[::-1])]
 
+    def _on_process_start(self, host: Host) -> None:
+        if host in self._faulty_hosts:
+            self._ran_during_fault[host] = True
+
     def _describe_idle_hosts(self) -> Iterator[str]:
-        """Yield a note for each host that ran nothing since a link to it was cut or slowed. All hosts must be off."""
-        for host, since_s in self._first_fault_s.items():
-            if host._last_exit_s < since_s:
-                given = _describe_name(host.name)
-                names = [repr(other.name) for other in self._universe.hosts.values() if other._last_exit_s >= since_s]
+        """Yield a note for each host that never ran a process while a link to it was cut or slowed."""
+        running = [repr(host.name) for host in self._universe.hosts.values() if host.loop is not None]
+        for host, has_run in self._ran_during_fault.items():
+            if not has_run:
                 yield (
-                    f"not exercised: a link to the host {given} was cut or slowed, but that host ran nothing. Pass the "
-                    f"name of a running host: {', '.join(names) or 'start one first'}."
+                    f"not exercised: a link to the host {_describe_name(host.name)} was cut or slowed, but that host "
+                    "ran nothing meanwhile. Pass the name of a host that runs during the fault. Running at the end: "
+                    f"{', '.join(running) or 'none'}."
                 )
 
     # Earlier name, kept for compatibility.

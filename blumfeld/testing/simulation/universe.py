@@ -189,9 +189,9 @@ class Universe:
 
         Cleanup code in those coroutines can no longer affect the simulated disks or network.
         """
+        notes = [] if self._is_closed else [*self._notes, *self.network._describe_idle_hosts()]
         for host in self.hosts.values():
             host.cut_power()
-        notes = [] if self._is_closed else [*self._notes, *self.network._describe_idle_hosts()]
         self._is_closed = True
         abandoned, self._abandoned = self._abandoned, []
         with _isolated():

@@ -65,12 +65,28 @@ def test_an_injected_fault_is_not_noted(notes, kind):
 
 @pytest.mark.parametrize(
     ("steps", "note_count"),
-    [("", 0), ("cut", 1), ("run cut", 0), ("cut run", 0), ("run cut kill cut", 0), ("run kill cut", 1)],
+    [
+        ("", 0),
+        ("cut", 1),
+        ("run cut", 0),
+        ("cut run", 0),
+        ("run cut kill cut", 0),
+        ("run kill cut", 1),
+        ("cut heal run", 1),
+        ("run kill cut heal run", 1),
+        ("cut heal run cut", 0),
+        ("run cut heal kill cut", 0),
+    ],
 )
 def test_a_cut_needs_a_process_on_its_host(notes, steps, note_count):
     universe = Universe(0)
     host = universe.host("anna")
-    actions = {"run": host.ensure_process, "kill": host.kill, "cut": lambda: universe.network.cut("world", "anna")}
+    actions = {
+        "run": host.ensure_process,
+        "kill": host.kill,
+        "heal": universe.network.heal,
+        "cut": lambda: universe.network.cut("world", "anna"),
+    }
     for step in steps.split():
         actions[step]()
         universe.run(asyncio.sleep(1))
