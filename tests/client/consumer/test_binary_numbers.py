@@ -88,6 +88,12 @@ def test_a_number_beyond_the_range_of_floats_is_not_infinity():
         assert not Filter(".price=1e39 OR .price=1e400").matches(content)
 
 
+def test_a_number_below_the_range_of_floats_is_not_zero():
+    for content in avro_contents(item("float"), {"price": 0}):
+        assert true_operators(".price", "1e-50", content) == TRUE_OPERATORS["<"]
+        assert not Filter("412e-4345").matches(content), "a part of a UUID can look like such a number"
+
+
 def test_a_double_is_compared_exactly():
     for content in avro_contents(item(["float", "double"]), {"price": float(PRINTED)}):
         assert true_operators(".price", "19.99", content) == TRUE_OPERATORS["<"]
