@@ -11,7 +11,7 @@ which `values.py` has for text too, and any other change gets a note:
 
 These changes are no evidence, because they would pass as text:
 
-- `varying_parts`: The part differs between the clean runs. Example: it holds a UUID.
+- `_has_varying_bytes`: The part differs between the clean runs. Example: it holds a UUID.
 - `_unless_clock`: No later run has the clean bytes. Example: the clean runs shared a minute, which has since ended.
 - `_counts_starts`: A byte rises to a new value at each restart. Example: an epoch.
 - `_is_serial`: A byte numbers the records.
