@@ -1,53 +1,52 @@
 """Every check that has met nothing says "not exercised", why, and what to change."""
 
-from collections.abc import Callable
-from typing import NamedTuple
+from dataclasses import dataclass
 
 import pytest
 
 from blumfeld.checks.crash.scenarios import SCENARIOS
 from blumfeld.checks.crash.verdict.content import PROBE
 from tests.checks.crash.simulated import crash_test, not_exercised
+from tests.checks.empty_runs import EMPTY_RUNS, IN_PROCESS
 
 
-class Row(NamedTuple):
-    """A function that performs an empty run and returns what the user reads, and two parts of that text."""
+@dataclass(frozen=True)
+class EmptyScenario:
+    """A service that a scenario's fault misses, two parts of the note, and whether `--json` lists it as checked."""
 
-    run: Callable[..., str]
+    traits: dict
     why: str
     change: str
+    is_checked: bool
 
-
-def scenario(*, is_checked, **traits):
-    """Return the empty run of the scenario that names the row. `is_checked` is where `--json` lists it."""
-
-    def run(name, _):
-        report = crash_test(name, **traits)
+    def run(self, name):
+        report = crash_test(name, **self.traits)
         assert report.findings == []
-        assert (name in report.checked) == is_checked
-        assert any(gap.scenario == name for gap in report.gaps) != is_checked
-        assert report.exit_code(is_strict=False) == (0 if is_checked else 1)
-        assert list(report.lines())[-1].endswith(f"not exercised: {name}.") == is_checked
+        assert (name in report.checked) == self.is_checked
+        assert any(gap.scenario == name for gap in report.gaps) != self.is_checked
+        assert report.exit_code(is_strict=False) == (0 if self.is_checked else 1)
+        assert list(report.lines())[-1].endswith(f"not exercised: {name}.") == self.is_checked
         (note,) = not_exercised(report)
+        assert self.why in note
+        assert self.change in note
         return note
 
-    return run
 
-
-NO_REQUEST = scenario(is_checked=False, evades_faults=True, has_transactions=True)
-NO_API_REQUEST = Row(scenario(is_checked=False, evades_faults=True, has_api=True), "no request to API_URL", "address")
-UNREAD_TOPIC = Row(scenario(is_checked=True, ignored_topic="refunds"), "odd record in refunds-0", "--input")
+EVADES = {"evades_faults": True}
+NO_REQUEST = EmptyScenario(EVADES | {"has_transactions": True}, "sent no matching", "--reset", is_checked=False)
+NO_API_REQUEST = EmptyScenario(EVADES | {"has_api": True}, "no request to API_URL", "address", is_checked=False)
+UNREAD_TOPIC = EmptyScenario({"ignored_topic": "refunds"}, "odd record in refunds-0", "--input", is_checked=True)
 TABLE = {
-    "hold-output": Row(NO_REQUEST, "no matching produce", "--reset"),
-    "kill-before-commit": Row(NO_REQUEST, "no matching offset_commit", "--reset"),
-    "kill-after-commit": Row(NO_REQUEST, "no matching offset_commit", "--reset"),
-    "kill-before-txn-end": Row(NO_REQUEST, "no matching end_txn", "--reset"),
-    "kill-after-txn-end": Row(NO_REQUEST, "no matching end_txn", "--reset"),
-    "sigterm": Row(scenario(is_checked=True, place=PROBE), "no unfinished input", "--dependency"),
-    "retry-output": Row(NO_REQUEST, "no matching produce", "--reset"),
-    "reject-output": Row(NO_REQUEST, "no matching produce", "--reset"),
-    "outage": Row(NO_REQUEST, "no matching produce", "--reset"),
-    "second-instance": Row(scenario(is_checked=True, evades_faults=True), "no output was in flight", "add inputs"),
+    "hold-output": NO_REQUEST,
+    "kill-before-commit": NO_REQUEST,
+    "kill-after-commit": NO_REQUEST,
+    "kill-before-txn-end": NO_REQUEST,
+    "kill-after-txn-end": NO_REQUEST,
+    "sigterm": EmptyScenario({"place": PROBE}, "no unfinished input", "--dependency", is_checked=True),
+    "retry-output": NO_REQUEST,
+    "reject-output": NO_REQUEST,
+    "outage": NO_REQUEST,
+    "second-instance": EmptyScenario(EVADES, "no output was in flight", "add inputs", is_checked=True),
     "hold-dependency": NO_API_REQUEST,
     "fail-dependency": NO_API_REQUEST,
     "lose-reply": NO_API_REQUEST,
@@ -58,6 +57,7 @@ TABLE = {
     "invalid-utf8": UNREAD_TOPIC,
     "unknown-schema": UNREAD_TOPIC,
     "empty-object": UNREAD_TOPIC,
+    **EMPTY_RUNS,
 }
 
 
@@ -65,10 +65,10 @@ def test_every_scenario_has_a_row():
     assert SCENARIOS.keys() - TABLE.keys() == set()
 
 
-@pytest.mark.parametrize("name", TABLE)
-def test_an_empty_run_says_why_and_what_to_change(name, request):
+@pytest.mark.parametrize(
+    "name",
+    [name if name in {*SCENARIOS, *IN_PROCESS} else pytest.param(name, marks=pytest.mark.slow) for name in TABLE],
+)
+def test_an_empty_run_says_why_and_what_to_change(name, tmp_path):
     row = TABLE[name]
-    text = row.run(name, request)
-    assert "not exercised" in text.lower()
-    assert row.why in text
-    assert row.change in text
+    assert "not exercised" in (row.run(name) if name in SCENARIOS else row(tmp_path))

@@ -85,3 +85,10 @@ def test_a_dependency_that_gets_no_request_is_not_checked(url):
     (gap,) = report["not_checked"]
     assert gap["applies"]
     assert gap["reason"].startswith("OTHER_URL got no request")
+
+
+@pytest.mark.full
+def test_a_correct_service_gets_sigterm_during_a_request(url):
+    report = check("sigterm", [*POSTGRES, *HTTP], DATABASE_URL=url)
+    assert (report["findings"], report["not_checked"], report["checked"]) == ([], [], ["sigterm"])
+    assert not any("not exercised" in note["note"] for note in report["notes"])
