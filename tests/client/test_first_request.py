@@ -1,4 +1,4 @@
-"""A new client's list of topics outlasts a stalled broker, but fails at once if no broker listens."""
+"""A new client's first request outlasts a stalled broker, but fails at once if no broker listens."""
 
 import asyncio
 from contextlib import nullcontext
@@ -45,7 +45,7 @@ def fixture_succeeds(broker, servers):
         return False
 
 
-pytestmark = pytest.mark.parametrize("succeeds", [command_succeeds, fixture_succeeds])
+each_caller = pytest.mark.parametrize("succeeds", [command_succeeds, fixture_succeeds])
 
 
 @pytest.fixture
@@ -56,6 +56,7 @@ def broker():
     universe.close()
 
 
+@each_caller
 @pytest.mark.parametrize("servers", [BROKER, f"{BROKER},{CLOSED_PORT}", f"{CLOSED_PORT},{BROKER}"])
 @pytest.mark.parametrize("fault", [OneBroker.stall, OneBroker.disconnect])
 def test_timeout_is_retried(broker, succeeds, fault, servers):
@@ -63,11 +64,23 @@ def test_timeout_is_retried(broker, succeeds, fault, servers):
     assert succeeds(broker, servers)
 
 
+@pytest.mark.parametrize("command", ["acls", "features", "quorum", "schemas list"])
+def test_other_commands_retry_only_a_timeout(broker, command):
+    healthy = broker.run(command, servers=BROKER)
+    broker.stall(8)
+    stalled = broker.run(command, servers=BROKER)
+    assert stalled.code == healthy.code
+    assert stalled.err == healthy.err
+    assert broker.run(command, servers=CLOSED_PORT).seconds < 1
+
+
+@each_caller
 def test_retries_end(broker, succeeds):
     broker.stall(100)
     assert not succeeds(broker, BROKER)
 
 
+@each_caller
 @pytest.mark.parametrize("servers", [CLOSED_PORT, "unknown-host:9092"])
 def test_wrong_address_is_not_retried(broker, succeeds, servers):
     started = broker.universe.now

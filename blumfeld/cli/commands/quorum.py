@@ -98,7 +98,7 @@ async def command(cluster: ClusterClient, add: tuple[int, str, int] | None, remo
 async def describe_quorum(cluster: ClusterClient) -> DescribeQuorumResponse:
     """Return the DescribeQuorum response, retrying while the quorum has no leader."""
     for backoff_s in (*[RETRY_BACKOFF_S] * MAX_RETRIES, 0.0):
-        response = await request_quorum(cluster)
+        response = await cluster.retry(lambda: request_quorum(cluster), only_timeouts=True)
         partition = response.topics[0].partitions[0]
         if partition.error_code != ErrorCode.NOT_LEADER_OR_FOLLOWER or not backoff_s:
             break

@@ -53,7 +53,7 @@ async def find_registry(cluster: ClusterClient, *, is_required: bool = False) ->
             `is_required`, also if the user may not describe broker configs.
         ClientError: No broker can be reached.
     """
-    metadata = await cluster.metadata([])
+    metadata = await cluster.retry(lambda: cluster.metadata([]), only_timeouts=True)
     url = await _advertised_url(cluster, metadata, is_required=is_required)
     if url is None:
         return None

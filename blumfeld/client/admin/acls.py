@@ -55,7 +55,7 @@ async def list_acls(cluster: ClusterClient, acl_filter: AclFilter) -> list[AclBi
         operation=acl_filter.operation,
         permission_type=acl_filter.permission_type,
     )
-    response = await cluster.any_broker(request)
+    response = await cluster.retry(lambda: cluster.any_broker(request), only_timeouts=True)
     check(response.error_code, ACLS, response.error_message)
     return [
         AclBinding(

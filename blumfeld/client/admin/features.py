@@ -26,7 +26,7 @@ class Feature(NamedTuple):
 async def describe_features(cluster: ClusterClient) -> list[Feature]:
     """Return all features, sorted by name. Level 0 means that the feature is disabled."""
     request = ApiVersionsRequest(client_software_name="blumfeld", client_software_version=blumfeld.__version__)
-    response = await cluster.any_broker(request)
+    response = await cluster.retry(lambda: cluster.any_broker(request), only_timeouts=True)
     check(response.error_code, "features")
     levels = {feature.name: feature.max_version_level for feature in response.finalized_features}
     return sorted(
