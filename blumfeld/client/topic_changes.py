@@ -158,7 +158,7 @@ class TopicDeletion:
         return self._supports_ids and self._target.topic_id not in (ZERO_UUID, *self._outdated_ids)
 
     async def _attempt(self) -> RequestFailed | None:
-        """Send the request. Return an error instead of raising it if the topic may have been deleted all the same."""
+        """Send the request. Return an error instead of raising it if a retry could delete a newer topic."""
         cluster, attempts = self._cluster, self._attempts
         if not attempts.may_have_applied:
             self._target = (await cluster.metadata([self._name])).topics[0]
@@ -181,6 +181,8 @@ class TopicDeletion:
         may_be_own = code == (ErrorCode.UNKNOWN_TOPIC_ID if self._is_by_id else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
         if may_be_own and (attempts.may_have_applied or is_late):
             return failure
+        if may_be_own and self._outdated_ids and _is_missing(self._target):
+            return failure  # the topic that this call saw is gone
         if not (may_be_own and self._is_by_id):
             raise failure
         # Another client has deleted or recreated the topic, and the broker's metadata did not show that yet.

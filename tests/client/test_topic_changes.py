@@ -298,6 +298,34 @@ def test_injected_error_reaches_the_caller(scene, api, code, delay_s):
 
 
 @each_change
+@pytest.mark.parametrize("code", [ErrorCode.POLICY_VIOLATION, ErrorCode.REQUEST_TIMED_OUT], ids=lambda code: code.name)
+def test_injected_error_reaches_the_caller_although_the_change_is_applied(scene, api, code):
+    scene.inject(api, topic="new" if api is CREATE else "old", error=code, applied=True)
+    assert scene.error_of(CHANGES[api](scene.client.with_timeouts(2))) == code
+    assert scene.topics() == AFTER[api]
+
+
+def test_topic_filter_matches_the_retries_of_a_deletion(scene):
+    scene.run(scene.other.create_topic("unrelated"))
+    fault = scene.inject(DELETE, topic="old", close=REPLY, times=3)
+    assert scene.error_of(scene.client.delete_topic("unrelated")) is None
+    assert fault.fired == 0
+    assert scene.error_of(scene.client.delete_topic("old")) is None
+    assert fault.fired == 3
+
+
+def test_loser_of_two_deletions_spares_the_next_topic(scene):
+    async def delete_and_create():
+        await asyncio.sleep(0.05)
+        await scene.other.delete_topic("old")
+        await scene.create_old_again()
+
+    scene.inject(DELETE, times=1, delay_s=0.1)
+    assert scene.error_of(scene.client.delete_topic("old"), delete_and_create()) == CONFLICTS[DELETE]
+    assert scene.topics() == {"old": 5}
+
+
+@each_change
 def test_retriable_error_is_retried(scene, api):
     fault = scene.inject(api, error=ErrorCode.NOT_CONTROLLER, times=2)
     assert scene.error_of(CHANGES[api](scene.client)) is None

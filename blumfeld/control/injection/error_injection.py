@@ -22,6 +22,7 @@ from blumfeld.broker.middleware.authorization.authorized_request import Authoriz
 from blumfeld.cluster.controller.error_responses import adapt_to_version, error_response
 from blumfeld.concurrency.awaitables import maybe_await
 from blumfeld.control.injection.message_partitions import (
+    NameOf,
     index_of,
     merge_responses,
     request_partitions,
@@ -71,14 +72,31 @@ def name_of(broker: Broker, topic_id: bytes) -> str | None:
     return None if found is None else found.name
 
 
-def affected_partitions(broker: Broker, request: Request) -> Iterable[PartitionRef] | None:
+def _name_lookup(broker: Broker, request: Request, fault: Fault | None) -> NameOf:
+    """Return the function that resolves the topic IDs of a request.
+
+    A topic filter must also match the retry of a deletion, whose ID the broker no longer knows.
+    """
+
+    def look_up(topic_id: bytes) -> str | None:
+        name = name_of(broker, topic_id)
+        if fault is None or request.KEY is not ApiKey.DELETE_TOPICS:
+            return name
+        if name == fault.topic:
+            fault.deleted_topic_id = topic_id
+        return fault.topic if topic_id == fault.deleted_topic_id else name
+
+    return look_up
+
+
+def affected_partitions(broker: Broker, request: Request, fault: Fault | None = None) -> Iterable[PartitionRef] | None:
     """Return the partitions that a request affects, or None if it affects all topics.
 
-    The partitions of the request's fetch session are included.
+    The partitions of the request's fetch session are included. `fault` is the fault whose filter needs them.
     """
     if request.KEY is ApiKey.FETCH:
         return ((topic, index) for topic, _, index in _fetch_partitions(broker, request))
-    return request_partitions(request, lambda topic_id: name_of(broker, topic_id))
+    return request_partitions(request, _name_lookup(broker, request, fault))
 
 
 async def inject_error(
@@ -94,7 +112,7 @@ async def inject_error(
         return await _edit_response(fault, authorized)
     selected, rest = request, None
     if fault.topic is not None and not _has_error(type(request).RESPONSE, context.api_version):
-        selected, rest = split_request(request, fault.matches_partition, lambda topic_id: name_of(broker, topic_id))
+        selected, rest = split_request(request, fault.matches_partition, _name_lookup(broker, request, fault))
     if fault.applied and selected is not None:
         await maybe_await(handler(broker, context, selected))
     if key is ApiKey.PRODUCE and request.acks == 0:

@@ -71,6 +71,8 @@ class Fault:
     entropy: Entropy
     matched: int = 0
     fired: int = 0
+    deleted_topic_id: bytes | None = None
+    """The ID by which a DeleteTopics request last named `topic`."""
     removed: Event = field(default_factory=Event)
     """The event that is set when the fault is removed."""
     holds: set[Callable[[], None]] = field(default_factory=set)

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, cast
 from weakref import WeakSet
 
@@ -153,7 +154,7 @@ class FaultInjector(Middleware):
                 if fault.should_fire(
                     key,
                     context.client_id,
-                    lambda: affected_partitions(broker, request),
+                    partial(affected_partitions, broker, request, fault),
                     lambda: request_groups(request),
                     request,
                 ):
