@@ -216,6 +216,13 @@ class Partition:
         leader_state.maybe_expand_isr(now)
         return new_epoch
 
+    def delete_isolated_records(self) -> None:
+        """As a new leader, delete the records below `isolated_offset` that the previous leader has not deleted."""
+        log, offset = self.log, self.isolated_offset
+        is_due = self.role is _LEADER and log.log_start_offset < offset <= log.high_watermark
+        if is_due and offset <= self.leader_state.epoch_start_offset:
+            log.advance_log_start_offset(offset)
+
     def become_follower(self, registration: PartitionRegistration) -> bool:
         """Apply metadata that makes this replica a follower.
 
