@@ -9,17 +9,17 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from blumfeld.concurrency import budgets
 from blumfeld.protocol.internal_topics import INTERNAL_TOPICS
+from blumfeld.storage.background_syncs import BackgroundSyncs
 from blumfeld.storage.cleaner.log_cleaner import LogCleaner
 from blumfeld.storage.coordinator_logs import should_roll
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.directories.checkpoint import TopicPartition
 from blumfeld.storage.log import extent, retention, segment_check
-from blumfeld.storage.log.flush import GroupCommit, mark_flushed
+from blumfeld.storage.log.flush import GroupCommit, mark_flushed, request_roll_preparation, roll_needs_sync
 from blumfeld.storage.retention_summary import RetentionSummary
 from blumfeld.storage.schedule import Schedule, is_due
 from blumfeld.storage.segment.timestamp_check import TimestampChecker
@@ -66,9 +66,11 @@ class Maintenance:
         self._clock = clock
         self._executor = executor
         self._commit = GroupCommit(executor)
+        self._background = BackgroundSyncs(executor)
         self.replicas: Replicas | None = None
         """The owner of the logs. Without one, every log is treated as a leader's."""
         self._retention_queue: list[Log] = []
+        self._is_retention_scheduled = False
         self._segment_check: Future[None] | None = None
         self._altered: deque[SegmentAltered] = deque()
         self._summary = RetentionSummary(clock)
@@ -100,6 +102,7 @@ class Maintenance:
     def poll(self, now_ms: int) -> None:
         """Start the flushes, checkpoints, retention, compaction and deletions that are due, without blocking."""
         self._close_altered_logs()
+        self._prepare_rolls()
         self._schedule.run(now_ms)
         self._clean(now_ms)
         self._checkpoint_cleaner()
@@ -121,7 +124,12 @@ class Maintenance:
 
     def flush_in_background(self, log: Log, up_to: int) -> None:
         """Flush a log up to an offset in a worker thread, without waiting for the result."""
-        self._executor.submit(_flush, log, up_to)
+        self._background.flush(log, up_to)
+
+    def _prepare_rolls(self) -> None:
+        for directory in self._manager.directories:
+            while directory.unprepared:
+                self._background.prepare_roll(directory.unprepared.popitem()[0])
 
     def _flush_due(self, now_ms: int) -> None:
         for directory in self._manager.online_directories():
@@ -232,8 +240,8 @@ class Maintenance:
         self._start_cleaning(logs, now_ms)
 
     def _roll(self, log: Log) -> None:
-        if log.names_changed:  # The roll would sync on the event loop, so leave it to the next poll.
-            self.flush_in_background(log, log.log_end_offset)
+        if roll_needs_sync(log):  # Leave the roll to the next poll.
+            request_roll_preparation(log)
             return
         try:
             log.roll()
@@ -324,7 +332,13 @@ class Maintenance:
 
     def _continue_retention(self) -> None:
         """Schedule another time slice of retention on the event loop. This is thread-safe."""
-        self._call_soon(self._run_retention)
+        if self.wake is not None and not self._is_retention_scheduled:  # Else each poll would add a slice per turn.
+            self._is_retention_scheduled = True
+            self._call_soon(self._resume_retention)
+
+    def _resume_retention(self) -> None:
+        self._is_retention_scheduled = False
+        self._run_retention()
 
     def _apply_retention(self, now_ms: int, deadline: float) -> bool:
         """Apply retention to the logs in the retention queue, stopping when `deadline` has passed.
@@ -390,14 +404,10 @@ class Maintenance:
     def close(self) -> None:
         """Stop compaction and the timestamp checks. This blocks."""
         self.wake = None
+        self._background.cancel()  # Closing a log flushes it.
         self._timestamp_checker.close()
         self.cleaner.close()
         self._summary.log()
-
-
-def _flush(log: Log, up_to: int) -> None:
-    with suppress(OSError):  # The error has taken the log directory offline.
-        log.flush(up_to)
 
 
 def _flush_and_record_start(log: Log) -> None:

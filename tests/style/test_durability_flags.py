@@ -4,7 +4,7 @@ import ast
 from pathlib import Path
 
 _STORAGE = Path(__file__).parents[2] / "blumfeld" / "storage"
-_FLAGS = {"has_unsynced_truncation", "names_changed", "parent_changed", "unflushed", "unsealed"}
+_FLAGS = {"has_unsynced_truncation", "names_changed", "names_synced_to", "parent_changed", "unflushed", "unsealed"}
 
 
 def test_only_the_flush_module_sets_the_durability_flags():

@@ -85,6 +85,8 @@ class LogDirectory:
 
         Only logs that have flush.ms set are listed.
         """
+        self.unprepared: dict[Log, None] = {}
+        """The logs that the maintenance has yet to prepare for their next roll (`log/flush.py`)."""
         self.on_failure: Callable[[LogDirectory], None] | None = None
         self.isolate: Callable[[OSError], bool] | None = None
         """A callback that handles an error if it concerns only one log's files, and returns whether it did."""

@@ -84,16 +84,18 @@ def decode(data: bytes) -> Extent:
 
 
 # Writing
-def record(log: Log, *, create: bool = False, flushed_start: int = 0) -> None:
+def record(log: Log, *, create: bool = False, flushed_start: int = 0) -> bool:
     """Update a log's record durably if it is outdated. This is thread-safe and may raise OSError.
 
     With `create`, a log that has no record gets one even if it has only one segment. `flushed_start` is passed to
-    `recordable_start`.
+    `recordable_start`. Return whether the record was written, which also syncs the log's directory.
     """
     if _to_write(log, create, flushed_start) is not None:
         with log.files_lock:
             if not log.deleted and (extent := _to_write(log, create, flushed_start)) is not None:
                 _write(log, extent)
+                return True
+    return False
 
 
 def _to_write(log: Log, create: bool, flushed_start: int) -> Extent | None:
@@ -107,19 +109,20 @@ def _to_write(log: Log, create: bool, flushed_start: int) -> Extent | None:
 
 def _write(log: Log, extent: Extent) -> None:
     path = f"{log.directory}/{FILE_NAME}"
-    if (
-        extent == _INITIAL and log.extent is None and len(log.segments) == 1
-    ):  # An empty file is durable once its name is.
-        log.log_dir.open_files.open_other(path).close()
+    if extent == _INITIAL and log.extent is None and len(log.segments) == 1:
+        log.log_dir.disk.open(path, create=True).close()
+        log.log_dir.disk.sync_directory(log.directory)  # An empty file is durable once its name is.
     else:
         log.log_dir.disk.write_file_atomically(path, encode(extent))
     log.extent = extent
 
 
-def record_before_roll(log: Log) -> None:
-    """Create a log's record, or lower its `sealed_to` after a truncation. The caller syncs the directory."""
-    if log.extent is None or log.extent.sealed_to > log.active.base_offset:
-        record(log, create=True)
+def is_due_before_roll(log: Log) -> bool:
+    """Return whether a log lacks its record, or a truncation has left `sealed_to` too high. This is thread-safe."""
+    stored = log.extent
+    if stored is None:
+        return bool(log.log_dir.id)
+    return any(stored.sealed_to > active.base_offset for active in log.segments[-1:])
 
 
 def on_truncated(log: Log) -> None:

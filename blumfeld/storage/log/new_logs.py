@@ -45,6 +45,7 @@ def _create_directory(log: Log) -> None:
     disk.make_directories(log.directory)
     flush.mark_directory_created(log)
     log.is_on_disk = True
+    flush.request_roll_preparation(log)
     if log.topic_id is not None:
         file = log.log_dir.open_files.open_other(f"{log.directory}/{PARTITION_METADATA}")
         try:

@@ -166,6 +166,7 @@ def _open(
     log.active.close_handles()
     invariants.check(log)
     extent.record_after_startup(log)
+    flush.mark_opened(log)
 
 
 # 1. Interrupted operations

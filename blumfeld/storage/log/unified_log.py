@@ -98,6 +98,7 @@ class Log:
         "log_end_offset",
         "log_start_offset",
         "names_changed",
+        "names_synced_to",
         "parent_changed",
         "partition",
         "pending_replacements",
@@ -170,6 +171,8 @@ class Log:
         """
         self.names_changed = False
         """Whether files were created, renamed or deleted since the log's directory was last synced."""
+        self.names_synced_to = -1
+        """The base offset of the last segment whose file name is known to be durable, or -1."""
         self.parent_changed = False
         self.deleted = False
         self.is_on_disk = True

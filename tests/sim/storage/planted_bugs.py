@@ -142,7 +142,7 @@ PLANTS: dict[str, Callable[[], AbstractContextManager[None]]] = {
     "damaged tail not copied": damaged_tail_not_copied,
     "extent not recorded": extent_not_recorded,
 }
-SEEDS = {"lost rename": 145, "newest value lost": 5, "checkpoint not lowered": 12, "delete horizon overflows": 34}
+SEEDS = {"lost rename": 145, "newest value lost": 5, "checkpoint not lowered": 104, "delete horizon overflows": 34}
 """The first seed to try for the rarer bugs. A change in event order may change which seeds detect them."""
 
 
