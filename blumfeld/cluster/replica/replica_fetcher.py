@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.cluster.replica.follower_fetch_state import FollowerFetchState
 from blumfeld.concurrency.backoff import Backoff
-from blumfeld.concurrency.time_slicing import TimeSlicer
+from blumfeld.concurrency.time_slicing import TimeSlice, TimeSlicer
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.list_offsets import EARLIEST, LATEST, ListOffsetsRequest
 from blumfeld.rpc.node_client import NodeClient, NodeConnectionError
@@ -50,6 +50,8 @@ MAX_INTERRUPT_DELAY_S: Final = 0.1
 The delay collects several new partitions in one request, which saves the leader work.
 """
 FIRST_RECONNECT_S: Final = 0.05
+DISCARD_PAUSE_S: Final = 0.001
+"""The pause after a time slice of discarding logs. A request needs several turns of the loop, which all fit in it."""
 
 
 class ReplicaFetcher:
@@ -64,6 +66,7 @@ class ReplicaFetcher:
         timeout_ms: The value of replica.socket.timeout.ms.
         notify_waiters: Called with each partition whose log offsets changed.
         flush: Flushes a partition's log up to an offset.
+        discard_lock: Shared by a broker's fetchers, so that only one at a time discards its out-of-range logs.
     """
 
     def __init__(
@@ -76,6 +79,7 @@ class ReplicaFetcher:
         timeout_ms: float,
         notify_waiters: Callable[[Partition], None],
         flush: Flush,
+        discard_lock: asyncio.Lock,
     ) -> None:
         self._env = env
         self._leader_id = leader_id
@@ -84,6 +88,7 @@ class ReplicaFetcher:
         self._timeout_ms = timeout_ms
         self._notify_waiters = notify_waiters
         self._flush = flush
+        self._discard_lock = discard_lock
         self._fetch_state = FollowerFetchState(membership.node_id, options, self._start_flush)
         self._clients: list[NodeClient] = []
         self._in_flight: dict[NodeClient, asyncio.Task[Any]] = {}
@@ -277,7 +282,8 @@ class ReplicaFetcher:
         for partition in self._fetch_state.handle_response(request_number, response, now):
             self._notify_waiters(partition)
             yield
-        if self._offset_lookup is None and self._fetch_state.out_of_range_partitions():
+        is_resolving = self._offset_lookup is not None and not self._offset_lookup.done()
+        if not is_resolving and self._fetch_state.out_of_range_partitions():
             self._offset_lookup = asyncio.get_running_loop().create_task(self._resolve_out_of_range(client))
 
     def _start_flush(self, partition: Partition, offset: int) -> None:
@@ -309,24 +315,31 @@ class ReplicaFetcher:
         """Recover the partitions whose fetch failed with OFFSET_OUT_OF_RANGE.
 
         The leader's log start and end offsets are requested with ListOffsets. Each local log is then truncated or
-        discarded if necessary.
+        discarded if necessary. Both wait for the disk, so other work runs between the logs, and can change a partition.
         """
+        clock, fetch_state = self._env.clock, self._fetch_state
+        out_of_range = fetch_state.out_of_range_partitions()
+        asked_at = {partition: (partition.leader_epoch, partition.log_end_offset) for partition in out_of_range}
         try:
-            out_of_range = self._fetch_state.out_of_range_partitions()
             ends = await self._list_offsets(client, out_of_range, LATEST)
             starts = await self._list_offsets(client, out_of_range, EARLIEST)
         except (NodeConnectionError, ProtocolError) as error:
             _log.debug("Failed to list offsets on broker %d: %s", self._leader_id, error)
             ends = starts = {}
-        finally:
-            self._offset_lookup = None
-        now = self._env.clock.monotonic()
-        for partition in out_of_range:
-            key = (partition.topic, partition.index)
-            if key not in ends or key not in starts:
-                self._fetch_state.handle_offset_lookup_failure(partition, now)
-            elif self._fetch_state.handle_leader_offsets(partition, starts[key], ends[key], now):
-                self._notify_waiters(partition)
+        async with self._discard_lock:
+            time_slice = TimeSlice(clock.monotonic)
+            for partition in out_of_range:
+                if time_slice.is_over:
+                    await asyncio.sleep(DISCARD_PAUSE_S)
+                    time_slice.restart()
+                key, now = (partition.topic, partition.index), clock.monotonic()
+                is_unchanged = asked_at[partition] == (partition.leader_epoch, partition.log_end_offset)
+                has_offsets = is_unchanged and key in starts and key in ends
+                if has_offsets and fetch_state.handle_leader_offsets(partition, starts[key], ends[key], now):
+                    self._notify_waiters(partition)
+        now = clock.monotonic()
+        for partition in fetch_state.out_of_range_partitions():  # This includes those that were added meanwhile.
+            fetch_state.handle_offset_lookup_failure(partition, now)
         if not self._in_flight or self._timer is None:
             self._fetch_at(now)
 

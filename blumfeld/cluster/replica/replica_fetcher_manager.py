@@ -80,6 +80,7 @@ class ReplicaFetcherManager:
         self._listener = listener
         self._notify_waiters = notify_waiters
         self._flush = flush
+        self._discard_lock = asyncio.Lock()
         self._timeout_ms = config.int("replica.socket.timeout.ms")
         self._options = FetchOptions(
             max_wait_ms=config.int("replica.fetch.wait.max.ms"),
@@ -120,6 +121,7 @@ class ReplicaFetcherManager:
                 self._timeout_ms,
                 self._notify_waiters,
                 self._flush,
+                self._discard_lock,
             )
         self._leaders[partition] = leader
         fetcher.follow(partition)

@@ -323,9 +323,43 @@ async def test_one_offset_lookup_resets_each_partition_to_its_own_log_start(worl
     async with fetching(world) as fetchers:
         for partition in world[2].replicas.all():
             fetchers.follow(partition)
-        await until(lambda: world[2].partition().log_start_offset)
+        await until(lambda: all(partition.log_start_offset for partition in world[2].replicas.all()))
         assert [partition.log_start_offset for partition in world[2].replicas.all()] == [1, 2, 3, 4]
         assert look_up.call_count == 2, "one request for the end offsets, and one for the start offsets"
+
+
+@pytest.mark.parametrize("change", ["elected", "unfollowed", "appended"])
+async def test_partition_that_changes_between_two_discards_keeps_its_log(
+    world: ListeningCluster, monkeypatch, change: str
+) -> None:
+    world.create_topic([1, 2], partitions=3)
+    for partition in world[1].replicas.all():
+        world.change(partition.index, isr=[1])
+        partition.append_as_leader(batch("x"), acks=1, now=0, now_ms=world.clock.time_ms())
+        partition.delete_records(1)
+    first, changed, last = world[2].replicas.all()
+
+    def interfere() -> None:
+        if change == "elected":
+            world.change(changed.index, leader=2, isr=[2])
+        elif change == "unfollowed":
+            fetchers.unfollow(changed)
+        else:  # The leader's end offset that was looked up is now too low.
+            changed.log.append_as_leader(batch("x", "y"), changed.leader_epoch, now_ms=world.clock.time_ms())
+
+    def on_discarded(partition: Partition) -> None:
+        discarded.append(partition)
+        if partition is first:
+            asyncio.get_running_loop().call_soon(interfere)
+
+    discarded: list[Partition] = []
+    monkeypatch.setattr(replica_fetcher.TimeSlice, "is_over", True)
+    async with fetching(world) as fetchers:
+        fetchers._notify_waiters = on_discarded
+        for partition in first, changed, last:
+            fetchers.follow(partition)
+        await until(lambda: last in discarded)
+    assert discarded[:2] == [first, last]
 
 
 @pytest.mark.parametrize("event", ["stop", "registration"])
