@@ -50,6 +50,11 @@ takes 0.2 ms.
 
 FOLLOWER_NEW_PARTITIONS: Final = 500
 """The maximum number of partitions that a follower adds to its fetch session in one request."""
+FOLLOWER_SYNCED_LOGS: Final = 5
+"""The number of logs that may sync for one fetch response. Further logs that would sync are fetched again later.
+
+The next fetch acknowledges the records of all topics, and it waits until the response is applied.
+"""
 ALTER_PARTITION_CHANGES: Final = 200
 """The maximum number of ISR changes in one AlterPartition request."""
 RETENTION_SEGMENTS: Final = 5

@@ -72,7 +72,7 @@ class TimeSlicer:
     """
 
     def __init__(self, monotonic: Callable[[], float], slice_s: float | None = None) -> None:
-        self._monotonic = monotonic
+        self.monotonic = monotonic
         self._slice_s = budgets.DEFAULT_SLICE_S if slice_s is None else slice_s
         self._queue: deque[Iterator[None]] = deque()
         self._is_stopped = False
@@ -89,10 +89,10 @@ class TimeSlicer:
         Return the generator's result if it finishes in that time, and otherwise a future of the result. Cancelling the
         future stops the generator.
         """
-        deadline = self._monotonic() + self._slice_s
+        deadline = self.monotonic() + self._slice_s
         try:
             next(work)
-            while self._monotonic() < deadline:
+            while self.monotonic() < deadline:
                 next(work)
         except StopIteration as end:
             result: T = end.value
@@ -118,11 +118,11 @@ class TimeSlicer:
         self._is_stopped = True
 
     def _run_slice(self) -> None:
-        deadline = self._monotonic() + self._slice_s
+        deadline = self.monotonic() + self._slice_s
         while self._queue and not self._is_stopped:
             try:
                 for _ in self._queue[0]:
-                    if self._monotonic() >= deadline:
+                    if self.monotonic() >= deadline:
                         asyncio.get_running_loop().call_soon(self._run_slice)
                         return
             except Exception:

@@ -242,6 +242,18 @@ async def test_wide_produce_allows_pipelining_if_it_is_appended_within_one_slice
     assert len((await answer).responses[0].partition_responses) == PARTITIONS
 
 
+async def test_produce_continues_one_partition_at_a_time_after_a_slow_part(world: FakeCluster) -> None:
+    def produce_slowly(part: ProduceRequest):
+        sizes.append(len(part.topic_data[0].partition_data))
+        world.clock.advance(0.1)
+        return call_produce(world, part)
+
+    sizes: list[int] = []
+    broker = SimpleNamespace(time_slicer=TimeSlicer(world.clock.monotonic))
+    await produce_in_parts(broker, producing(*range(budgets.PRODUCE_PARTITIONS + 3)), produce_slowly)
+    assert sizes == [budgets.PRODUCE_PARTITIONS, 1, 1, 1]
+
+
 async def test_sliced_produce_completes_after_a_disconnect(world: FakeCluster) -> None:
     answer = asyncio.ensure_future(call_produce(world, producing(*range(PARTITIONS), acks=0)).response)
     answer.cancel()

@@ -36,6 +36,11 @@ Appending to one partition takes about 15 µs. Every `BYTES_PER_COST_UNIT` bytes
 """
 BYTES_PER_COST_UNIT: Final = 16 << 10
 """The number of record bytes that take about as long to append as one additional partition."""
+SLOW_PART_S: Final = 0.01
+"""The duration of a part after which the request continues one partition at a time.
+
+Such a part has probably waited for the disk, because new logs had to sync before they rolled.
+"""
 
 
 def is_large(request: ProduceRequest) -> bool:
@@ -49,7 +54,7 @@ def _cost(data: ProduceRequestPartition) -> int:
 
 def produce_in_parts(broker: Broker, request: ProduceRequest, produce: Callable[[ProduceRequest], Reply]) -> Reply:
     """Append a large Produce request in parts, and return a pending response that merges their results."""
-    replies = broker.time_slicer.result_of(_produce_all(request, produce))
+    replies = broker.time_slicer.result_of(_produce_all(request, produce, broker.time_slicer.monotonic))
     if isinstance(replies, list) and request.transactional_id is None and request.acks:
         return _await_parts(replies)  # only replication is pending, so later requests may start
     return OrderedResponse(_await_parts(replies))
@@ -62,24 +67,28 @@ async def _await_parts(replies: list[Reply] | asyncio.Future[list[Reply]]) -> Pr
 
 
 def _produce_all(
-    request: ProduceRequest, produce: Callable[[ProduceRequest], Reply]
+    request: ProduceRequest, produce: Callable[[ProduceRequest], Reply], monotonic: Callable[[], float]
 ) -> Generator[None, None, list[Reply]]:
     replies: list[Reply] = []
     failure: ProtocolError | None = None
-    for topics in _parts(request.topic_data):
+    max_cost = budgets.PRODUCE_PARTITIONS
+    for topics in _parts(request.topic_data, lambda: max_cost):  # noqa: B023  Each part reads the latest value.
+        started_at = monotonic()
         part = copy(request)
         part.topic_data = topics
         try:
             replies.append(produce(part))
         except ProtocolError as error:  # raised later; with acks=0 the other parts are still appended
             failure = error
+        if monotonic() - started_at > SLOW_PART_S:
+            max_cost = 1
         yield
     if failure is not None:
         raise failure
     return replies
 
 
-def _parts(topics: Sequence[ProduceRequestTopic]) -> Iterator[list[ProduceRequestTopic]]:
+def _parts(topics: Sequence[ProduceRequestTopic], max_cost: Callable[[], int]) -> Iterator[list[ProduceRequestTopic]]:
     """Split a Produce request's partitions into parts, preserving their order.
 
     Each part is small enough to be appended without yielding to the event loop.
@@ -89,7 +98,7 @@ def _parts(topics: Sequence[ProduceRequestTopic]) -> Iterator[list[ProduceReques
     for topic in topics:
         first = 0
         for number, data in enumerate(topic.partition_data):
-            if cost >= budgets.PRODUCE_PARTITIONS:
+            if cost >= max_cost():
                 if number > first:
                     part_topics.append(_piece(topic, first, number))
                 yield part_topics

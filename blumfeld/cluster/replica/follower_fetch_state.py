@@ -27,9 +27,12 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.cluster.replica.corrupt_batches import report_on_follower
 from blumfeld.cluster.replica.fetch_session_handler import FetchSessionHandler
 from blumfeld.cluster.replica.partition import Role
+from blumfeld.concurrency import budgets
 from blumfeld.concurrency.backoff import Backoff
+from blumfeld.protocol.batch import CorruptBatch, RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.errors import NoRoomForCopy
+from blumfeld.storage.log.flush import roll_needs_sync
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -39,6 +42,8 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.replica_fetcher_manager import FetchOptions
     from blumfeld.cluster.replica.replication_throttle import ReplicationThrottle
     from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse, FetchResponsePartition
+    from blumfeld.protocol.primitives import Records
+    from blumfeld.storage.log.unified_log import Log
 
 _log = logging.getLogger("blumfeld.cluster.replication")
 
@@ -231,8 +236,15 @@ class FollowerFetchState:
             self._wait_ms = self._options.max_wait_ms
         else:
             self._wait_ms = min(self._wait_ms * 2, self._options.idle_wait_ms)
+        synced_logs = 0
         for state, sent, data in self._current_results(request_number, response):
-            if self._apply_result(state, sent, data, now):
+            log = state.partition.log
+            names_synced_to = log.names_synced_to
+            if synced_logs >= budgets.FOLLOWER_SYNCED_LOGS and data.records and _would_sync(log, data.records):
+                self._delay(state.partition, now)  # A worker thread does the syncs meanwhile.
+            elif self._apply_result(state, sent, data, now):
+                if log.names_synced_to > names_synced_to:
+                    synced_logs += 1
                 yield state.partition
         if request_number == self._session.request_number:
             self._session.on_response(response.session_id)
@@ -464,3 +476,14 @@ class FollowerFetchState:
     def _pop_out_of_range(self, partition: Partition) -> bool:
         epoch = self._out_of_range.pop(partition, None)
         return epoch is not None and epoch == partition.leader_epoch and partition.role is Role.FOLLOWER
+
+
+def _would_sync(log: Log, records: Records) -> bool:
+    """Return whether appending `records` would roll a log that must sync first, judging by the first batch."""
+    if not roll_needs_sync(log):
+        return False
+    try:
+        first = RecordBatch(records)
+        return log.active.should_roll(len(records), first.last_offset, first.max_timestamp, log.log_dir.clock.time_ms())
+    except (CorruptBatch, OSError):
+        return False  # The append reports the error.

@@ -7,12 +7,15 @@ go through the group coordinator, because they make pending offsets visible.
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Awaitable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 
 from blumfeld.cluster.replica.acknowledgement import PendingAppends
 from blumfeld.cluster.replica.partition import ACKS_ALL
+from blumfeld.concurrency.awaitables import maybe_await
+from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.internal_topics import OFFSETS_TOPIC
 
@@ -68,20 +71,51 @@ class MarkerWriter:
 
         The result is available once every marker is replicated and flushed as required, or has failed.
         """
+        remaining = deque(markers.partitions)
+        reply = self._write_part(markers, remaining)
+        return asyncio.ensure_future(self._write_rest(markers, remaining, reply)) if remaining else reply
+
+    def _write_part(self, markers: Markers, remaining: deque[TopicPartition]) -> Errors | Awaitable[Errors]:
+        """Take partitions from `remaining` and write their markers, until one of them rolls a segment.
+
+        A roll can wait for the disk, and the markers of one transaction can roll thousands of logs.
+        """
         writes = _MarkerWrites(self._replicas)
         batch = markers.batch(self._clock.time_ms())
-        for topic_partition in markers.partitions:
+        while remaining:
+            topic_partition = remaining.popleft()
             partition = self._replicas.find_by_name(*topic_partition)
             if partition is None:
                 writes.errors[topic_partition] = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             elif partition.topic == OFFSETS_TOPIC:
                 self._end_offsets(topic_partition, markers, writes)
             else:
+                active = partition.log.active
                 self._append(topic_partition, partition, batch, markers.transaction_version, writes)
+                if partition.log.active is not active:
+                    break
         appended = writes.appends.wait(self._purgatory, self._timeout_ms)
         if appended is None and not writes.offsets:
             return writes.errors
         return asyncio.ensure_future(_finish(writes, appended))
+
+    async def _write_rest(
+        self, markers: Markers, remaining: deque[TopicPartition], first: Errors | Awaitable[Errors]
+    ) -> Errors:
+        """Write one part in each turn of the event loop, and merge the results of all parts."""
+        replies = [first]
+        errors: dict[TopicPartition, ErrorCode] = {}
+        try:
+            while remaining:
+                replies.append(self._write_part(markers, remaining))
+                await yield_to_loop()
+            for reply in replies:
+                errors.update(await maybe_await(reply))
+        finally:
+            for reply in replies:
+                if isinstance(reply, asyncio.Future):
+                    reply.cancel()
+        return errors
 
     def _append(
         self, topic_partition: TopicPartition, partition: Partition, batch: bytes, version: int, writes: _MarkerWrites

@@ -38,6 +38,24 @@ def test_a_follower_copies_byte_for_byte(world: FakeCluster) -> None:
     assert world[2].partition().high_watermark == 40
 
 
+def test_rolls_that_would_sync_beyond_the_budget_are_left_to_a_later_fetch(world: FakeCluster) -> None:
+    count = budgets.FOLLOWER_SYNCED_LOGS + 2
+    world.create_topic([1, 2], partitions=count)
+    for index in range(count):
+        world[1].produce("first", index=index)
+    world.replicate()
+    logs = [world[2].partition(index).log for index in range(count)]
+    for index, log in enumerate(logs):
+        log.log_dir.disk_is_memory = False
+        log.active.full = log is not logs[-1]
+        world[1].produce("second", index=index)
+    world[2].fetch(world[1])
+    assert [log for log in logs if log.log_end_offset == 1] == [logs[-2]], "the last log does not roll"
+    world.clock.advance(1)
+    world.replicate()
+    assert {log.log_end_offset for log in logs} == {2}
+
+
 def test_idle_session_sends_no_partitions(world: FakeCluster) -> None:
     world.create_topic([1, 2], partitions=50)
     world.replicate()
