@@ -11,6 +11,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from tests.sim.start_checks import StartWatch
+from tests.sim.sync_limit import SyncLimit
 from tests.sim.universe.coordinator_checks import CoordinatorChecks
 from tests.sim.universe.history import Partition, Violation
 from tests.sim.universe.metadata_checks import MetadataChecks
@@ -37,6 +38,7 @@ class Monitor:
         for node in world.cluster.nodes.values():
             node.host.after_turn = partial(self._check, node)
             StartWatch(node, world.seed)
+            SyncLimit(node.host)
 
     def committed_value(self, topic_partition: Partition, offset: int) -> bytes | None:
         """Return the value of the committed record at an offset, or None."""
