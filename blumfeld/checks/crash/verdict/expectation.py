@@ -31,6 +31,7 @@ from typing import NamedTuple
 
 from blumfeld.checks.crash.verdict.content import Content, has_rows, is_inside, is_topic, number, place_name
 from blumfeld.checks.crash.verdict.fields import Effect, Fields
+from blumfeld.checks.crash.verdict.misread_ids import reassign, unreadable_places
 from blumfeld.checks.crash.verdict.ownership import Column, Owner, Ownership
 from blumfeld.checks.crash.verdict.record import RunRecord
 from blumfeld.checks.crash.verdict.references import References
@@ -101,7 +102,10 @@ class Expectation:
         self._idle_texts, final_texts = set(map(str, idle_rows)), set(map(str, first.effects))
         written = [content for content in first.effects if str(content) not in self._idle_texts]
         replaced = [row for row in idle_rows if str(row) not in final_texts]
-        self.ownership = Ownership(self.inputs, written + replaced, [s for run in runs[:2] for s in run.snapshots])
+        snapshots = [snapshot for run in runs[:2] for snapshot in run.snapshots]
+        self.ownership = Ownership(self.inputs, written + replaced, snapshots)
+        if unreadable := set(unreadable_places(self.ownership, [run.effects for run in runs])):
+            self.ownership = Ownership(self.inputs, written + replaced, snapshots, unreadable)
         self._references = References(self.ownership, [run.effects for run in runs])
         self.heartbeats: set[Stream] = {(c.place, None) for c in first.idle if not has_rows(c.place)}
         self.batches = {stream for run in runs for stream in self._batched(run.effects)}
@@ -196,6 +200,7 @@ class Expectation:
         # The batches of the clean runs may all have had one input.
         batches = self.batches | (self._batched(effects) - self._cross_references)
         actual = self.cells(effects, batches)
+        reassign(self, actual)
         for cell in self.clean | actual:
             found = Difference(cell, self.clean.get(cell, []), actual.get(cell, []))
             if cell.stream in batches and found.clean:

@@ -33,7 +33,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import lru_cache, partial
 from typing import Final, NamedTuple
 
@@ -97,10 +97,17 @@ class Ownership:
 
     Args:
         snapshots: The effects of the clean runs after a part of the inputs.
+        unreadable: The places whose binary parts name no input.
     """
 
-    def __init__(self, inputs: Sequence[Content], effects: Sequence[Content], snapshots: Sequence[Snapshot]) -> None:
-        self._inputs, self._snapshots = inputs, snapshots
+    def __init__(
+        self,
+        inputs: Sequence[Content],
+        effects: Sequence[Content],
+        snapshots: Sequence[Snapshot],
+        unreadable: Collection[str] = (),
+    ) -> None:
+        self._inputs, self._snapshots, self._unreadable = inputs, snapshots, unreadable
         self._known: dict[object, list[Owner]] = {}
         found: dict[tuple[str, Column], set[int]] = defaultdict(set)
         for index, content in enumerate(inputs):
@@ -146,6 +153,8 @@ class Ownership:
             return []
         named = {owner for _, owner in matches if _is_distinctive_text(owner.id)}
         ordered = sorted(found | named, key=lambda o: (o in found, len(o.id), o), reverse=True)
+        if not named and is_inside(rule.path, effect.binary_parts) and len(ordered[-1].id) < MIN_EMBEDDED_LENGTH:
+            return ordered[:1]  # a byte that reads as a digit makes no batch
         parts = {phrase for owner in ordered for phrase in phrases(owner.id) - {owner.id}}
         return [owner for owner in ordered if owner.id not in parts]  # o-1-2 does not name o-1
 
@@ -216,7 +225,7 @@ class Ownership:
     def _is_credible(self, rule: _Rule, found: Mapping[int, set[Owner]], effects: Sequence[Content]) -> bool:
         if rule.is_inherited:
             return True
-        if _may_be_noise(rule, found, effects):
+        if self._may_be_noise(rule, found, effects):
             return False
         owners = set().union(*found.values())
         if all(number(owner.id) is not None for owner in owners) and self._may_be_counter(rule, effects):
@@ -225,6 +234,14 @@ class Ownership:
         if len(owners) == 1:  # a constant of the service can equal a common value
             is_rare = all(len(owner.inputs) <= max(len(self._inputs) // 2, 1) for owner in owners)
         return len(owners) >= MANY_IDS or (is_rare and all(_is_distinctive(owner.id) for owner in owners))
+
+    def _may_be_noise(self, rule: _Rule, found: Mapping[int, set[Owner]], effects: Sequence[Content]) -> bool:
+        parts = [effects[position].binary_parts for position in found]
+        are_binary = [bool(binary) if rule.path == _ANYWHERE else is_inside(rule.path, binary) for binary in parts]
+        if effects[0].place in self._unreadable:
+            return any(are_binary)
+        is_short = all(len(owner.id) < MIN_EMBEDDED_LENGTH for owners in found.values() for owner in owners)
+        return all(are_binary) and is_short and len(found) <= len(effects) / 2
 
     def _may_be_counter(self, rule: _Rule, effects: Sequence[Content]) -> bool:
         """Return whether a number that equals an ID may count inputs instead, as 4, 8, 12 or 1, 2, 3 for each key do.
@@ -319,13 +336,6 @@ def _find_embedded(ids: Sequence[bytes], data: bytes) -> _Embedded:
 def _is_length(byte: int, length: int) -> bool:
     """Return whether a byte gives the length of a string as Protobuf, Avro or MessagePack does."""
     return byte in (length, 2 * length, _MSGPACK_STRING + length)
-
-
-def _may_be_noise(rule: _Rule, found: Mapping[int, set[Owner]], effects: Sequence[Content]) -> bool:
-    parts = [effects[position].binary_parts for position in found]
-    is_binary = all(parts) if rule.path == _ANYWHERE else all(is_inside(rule.path, binary) for binary in parts)
-    is_short = all(len(owner.id) < MIN_EMBEDDED_LENGTH for owners in found.values() for owner in owners)
-    return is_binary and is_short and len(found) <= len(effects) / 2
 
 
 def _own_fields(content: Content) -> Iterator[tuple[str, str]]:

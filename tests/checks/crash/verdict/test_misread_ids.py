@@ -1,0 +1,43 @@
+"""A varying byte beside an ID accuses no correct service, and hides no missing or repeated record."""
+
+import itertools
+
+import pytest
+
+from tests.checks.crash.verdict.models import ALL
+from tests.checks.crash.verdict.twins import FORMATS, ORDERS, Twin
+
+RESTART, REDELIVERY, LOSS = (ALL[:5], ALL[5:]), (ALL[:6], ALL[4:]), (ALL[:5], ALL[6:])
+CLEAN_RUNS = 2
+
+
+def twin(ids, where, byte, first_run, **options):
+    """Return a service whose IDs touch `byte` from `first_run` on, and a control byte before."""
+    calls = itertools.count()
+
+    def noise(twin):
+        edge = byte if next(calls) >= first_run * len(ORDERS) else b"\0"
+        return edge + bytes(twin.chance.choices(range(0x80, 0xC0), k=4)) + b"\0" + edge
+
+    orders = [order | {"id": ids.format(n)} for n, order in enumerate(ORDERS, 1)]
+    return Twin(FORMATS["struct"], where, noise, orders=orders, **options)
+
+
+@pytest.mark.parametrize("ids", ["o-{}", "{}", "100{}"])
+@pytest.mark.parametrize("where", ["value", "value without a key"])
+@pytest.mark.parametrize("byte", [b"0", b"1", b"k"])
+@pytest.mark.parametrize("first_run", [1, CLEAN_RUNS], ids=["in a clean run", "after the clean runs"])
+def test_a_byte_that_extends_an_id_changes_no_result(ids, where, byte, first_run):
+    service = twin(ids, where, byte, first_run)
+    assert not service.failures(*RESTART)
+    assert not service.failures(*REDELIVERY)
+    assert service.failures(*LOSS) == {"lost"}
+
+    service = twin(ids, where, byte, first_run, is_exactly_once=True)
+    assert not service.failures(*RESTART)
+    assert service.failures(*REDELIVERY) == {"duplicated"}
+
+
+def test_a_repeat_of_another_input_hides_no_loss():
+    service = twin("o-{}", "value without a key", b"\0", CLEAN_RUNS)
+    assert service.failures(ALL[:5], [ALL[4], *ALL[6:]]) == {"lost"}
