@@ -104,7 +104,7 @@ def run_shell(
                 shell.wait()
         result = errors if code else output
         result.seek(0)
-        text = result.read(MAX_OUTPUT_BYTES).decode(errors="replace")
+        text = result.read(MAX_OUTPUT_BYTES).decode(errors="replace" if code else "surrogateescape")
     if code:
         raise NotChecked(": ".join([f"{option} exited with code {code}", *text.strip().splitlines()[-1:]]))
     return text

@@ -99,7 +99,8 @@ class HttpEndpoint:
 
     def _record(self, request: Request, body: bytes) -> None:
         query = request.scope["query_string"].decode(errors="replace")
-        target, text = f"{request.method} {request.scope['path']}", _body_text(body, request.headers)
+        inflated = _inflate(body, request.headers)
+        target, text = f"{request.method} {request.scope['path']}", _body_text(inflated, request.headers)
         parts = {"request": target, "query": _form_as_json(query) if query else None, "value": text}
         content = Content.of(self._place, parts, body)
         named = (*request.headers.items(), *content.fields.items())
@@ -108,20 +109,26 @@ class HttpEndpoint:
             identity = target, keys
         elif request.method in IDEMPOTENT_METHODS:  # a repetition may carry a new timestamp
             identity = frozenset(item for item in content.fields.items() if not _is_timestamp(*item))
-        if identity not in self._writes:
-            line = f"{target}?{unquote(query)}" if query else target
-            self._writes[identity] = replace(content, text=f"{line} {text}".rstrip())
-            self._size += max(len(body), len(text))
+        line = f"{target}?{unquote(query)}" if query else target
+        write = replace(content, text=f"{line} {text}".rstrip(), undecoded={"value": inflated})
+        # Binary bodies can differ although their fields are equal, and the last PUT decides what is stored.
+        if identity not in self._writes or (write.binary_parts and not keys):
+            self._writes[identity] = write
+            self._size += max(len(body), len(inflated), len(text))
 
 
 def _is_timestamp(path: str, value: str) -> bool:
     return path.startswith("value.") and is_now(value, time.time())
 
 
-def _body_text(body: bytes, headers: Headers) -> str:
+def _inflate(body: bytes, headers: Headers) -> bytes:
     if headers.get("content-encoding") in ("gzip", "deflate"):
         with suppress(zlib.error):
-            body = zlib.decompressobj(zlib.MAX_WBITS | 32).decompress(body, MAX_BYTES + 1)  # 32 accepts both formats
+            return zlib.decompressobj(zlib.MAX_WBITS | 32).decompress(body, MAX_BYTES + 1)  # 32 accepts both formats
+    return body
+
+
+def _body_text(body: bytes, headers: Headers) -> str:
     text = body.decode(errors="replace")
     # urllib and curl label every body as a form by default.
     is_form = "x-www-form-urlencoded" in headers.get("content-type", "") and re.match(r"\w[^\s=]*=", text)

@@ -50,7 +50,7 @@ class Content:
         references: The parents of a table's row, as they were when the row was read.
         serials: The paths of a row's columns whose sequences the service has drawn numbers from.
         omitted: The paths of the Protobuf fields that have their default, which the record does not store.
-        undecoded: The bytes of each part of a record that no schema has decoded.
+        undecoded: The bytes of each part of a record, a request or a probe's line that no schema has decoded.
     """
 
     place: str
@@ -136,12 +136,20 @@ def with_ancestors(effects: Iterable[Content]) -> list[Content]:
 
 
 def probe_lines(text: str) -> list[Content]:
-    """Return the effects that a probe has printed: its lines, or the items of one JSON array of objects."""
-    lines = [line for line in text.split("\n") if line.strip()]
+    """Return the effects that a probe has printed: its lines, or the items of one JSON array of objects.
+
+    Args:
+        text: The output, decoded with `surrogateescape`.
+    """
+    data = text.encode(errors="surrogateescape")
+    text = data.decode(errors="replace")
     with suppress(ValueError, RecursionError):
         if isinstance(items := exact_json.loads(text), list) and all(isinstance(item, dict) for item in items):
-            lines = [exact_json.dumps(item, ensure_ascii=False) for item in items]
-    return [Content.of(PROBE, {"value": line}) for line in lines]
+            return [Content.of(PROBE, {"value": exact_json.dumps(item, ensure_ascii=False)}) for item in items]
+    lines = zip(text.split("\n"), data.split(b"\n"), strict=True)
+    return [
+        replace(Content.of(PROBE, {"value": line}), undecoded={"value": raw}) for line, raw in lines if line.strip()
+    ]
 
 
 def _fields(name: str, text: str) -> Iterator[tuple[str, str]]:

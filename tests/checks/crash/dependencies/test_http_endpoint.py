@@ -87,3 +87,13 @@ def test_a_run_above_a_limit_is_not_checked(endpoint, monkeypatch, limit):
     send(endpoint, "POST", "/a", "1")
     with pytest.raises(NotChecked, match="fewer or smaller inputs"):
         endpoint.effects()
+
+
+@pytest.mark.parametrize(
+    ("method", "headers", "kept"),
+    [("POST", {}, [b"\0\1", b"\0\2"]), ("PUT", {}, [b"\0\2"]), ("PUT", {"Idempotency-Key": "k"}, [b"\0\1"])],
+)
+def test_a_binary_body_keeps_its_bytes(endpoint, method, headers, kept):
+    send(endpoint, method, "/a", b"\0\1", headers)
+    send(endpoint, method, "/a", gzip.compress(b"\0\2"), headers | {"Content-Encoding": "gzip"})
+    assert [effect.undecoded["value"] for effect in endpoint.effects()] == kept

@@ -6,6 +6,7 @@ import pytest
 
 from blumfeld.checks.crash.broker import record_content
 from blumfeld.checks.crash.verdict.binary import MAX_INFLATED_BYTES, _bytes
+from blumfeld.checks.crash.verdict.content import probe_lines
 from blumfeld.client.producing import Message
 from tests.checks.crash.verdict import models
 from tests.checks.crash.verdict.models import ALL, SEEDS, Bench, cents
@@ -160,3 +161,10 @@ def test_random_bytes_are_not_taken_for_short_ids(seed):
         lambda values: values[0], "value without a key", lambda t: t.chance.randbytes(600), seed=seed, orders=orders
     )
     assert not twin.failures(*RESTART)
+
+
+def test_a_line_of_the_probe_keeps_its_bytes():
+    binary, text = probe_lines(b"ana \0\xff\n\nben 2\n".decode(errors="surrogateescape"))
+    assert binary.undecoded == {"value": b"ana \0\xff"}
+    assert binary.text == "ana \0\ufffd"
+    assert not text.binary_parts
