@@ -101,6 +101,8 @@ async def follower_returns_behind_the_log_start(scene):
     await scene.create()
     await scene.write()
     await scene.world.brokers[2].stop()
+    while not all(scene.node(n).node.broker.broker.image.cluster.brokers[2].fenced for n in (1, 3)):
+        await asyncio.sleep(0.1)  # aiokafka's admin client fails if it picks the stopped broker.
     await scene.write()
     await scene.delete_records(2)
     scene.slow_down()
