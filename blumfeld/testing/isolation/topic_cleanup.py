@@ -8,21 +8,39 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, nullcontext, suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from blumfeld.client.errors import ClientError, NodeConnectionError
 from blumfeld.env.unpatched import real_files
+from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.testing.helpers.owners import owners
+from blumfeld.testing.helpers.polling import now_s, poll
 from blumfeld.testing.isolation import leaked_state
 from blumfeld.testing.isolation.baseline import Baseline
 from blumfeld.testing.kafka import Kafka, connection_of
 
 if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
     from blumfeld.testing.cluster_state import ClusterState
     from blumfeld.testing.connection import Connection
     from blumfeld.testing.isolation.evictions import Evictions
     from blumfeld.testing.isolation.mode import Periods
     from blumfeld.testing.isolation.shared_cluster import SharedCluster
     from blumfeld.testing.restarts import RecordLoss
+
+STALL_S: Final = 1.0
+"""A cleanup that takes longer may have met a stalled broker, whose list of topics is out of date."""
+CATCH_UP_S: Final = 10.0
+
+
+async def _list_same_topics(client: ClusterClient) -> bool:
+    """Return whether all active brokers list the same topics."""
+    request = MetadataRequest(topics=None, allow_auto_topic_creation=False)
+    try:
+        responses = [await client.broker(each.node_id, request) for each in (await client.metadata([])).brokers]
+    except (ClientError, NodeConnectionError):
+        return False
+    return len({frozenset(topic.name for topic in response.topics) for response in responses}) <= 1
 
 
 class TopicCleanup:
@@ -125,6 +143,7 @@ class TopicCleanup:
         if self._baseline is None:
             return
         self.start_brokers()
+        began_s = now_s()
         if unreported := self._fixture_topics - self.lost_fixture_topics:
             self.lost_fixture_topics |= unreported & leaked_state.consumed_topics(self._serving())
         # A consumer that created its topic again, and found no record in it, is still at offset 0 and need not rejoin.
@@ -133,6 +152,16 @@ class TopicCleanup:
         self._evictions.recreated_topics = unused
         with nullcontext(self._kafka) if self._kafka else self._connect() as kafka:
             self._evictions.deleted_topics |= self._baseline.restore(kafka) - unused
+            if now_s() - began_s > STALL_S and len(self._state.brokers) > 1 and not self._state.cut_links:
+                # A missed topic, or a deleted one that is still listed, would become part of the next baseline.
+                self._wait_for_brokers()
+                self._evictions.deleted_topics |= self._baseline.restore(kafka) - unused
+
+    def _wait_for_brokers(self) -> None:
+        """Wait until the brokers list the same topics, for at most `CATCH_UP_S`."""
+        with self._connect() as kafka:
+            connection = connection_of(kafka)
+            poll(lambda: connection.run(_list_same_topics(connection.client)), CATCH_UP_S)
 
     def _connect(self) -> Kafka:
         """Return a new client, because a test can close `Cluster.kafka`."""
