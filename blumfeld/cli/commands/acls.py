@@ -9,6 +9,7 @@ from typing import Any
 
 import click
 
+from blumfeld.cli.admin.slow_changes import warn_if_slow
 from blumfeld.cli.common.option_forwarding import ForwardingGroup
 from blumfeld.cli.common.output import json_option, show
 from blumfeld.cli.common.session import bootstrap_option, client_command, command_config_option
@@ -115,12 +116,14 @@ async def remove(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
         raise click.UsageError(
             "Specify the ACLs to remove: give a PRINCIPAL or a resource, such as --topic or --group."
         )
+    began_s = cluster.env.clock.monotonic()
     removed = await delete_acls(cluster, filters)
     if removed or as_json or not sys.stdout.isatty():
         _show(removed, as_json=as_json)
     denied = sorted({rule.principal for rule in removed if rule.permission_type == Permission.DENY})
     if not removed:
         click.echo("No matching ACLs found.", err=True)
+        warn_if_slow(cluster, began_s, "removed the ACLs")
     elif denied and not (selection.denied or selection.deny_hosts):
         warn(
             f"deny ACLs of {', '.join(denied)} were removed, which can grant access. To remove only allow "

@@ -7,6 +7,7 @@ from contextlib import suppress
 import click
 
 from blumfeld.cli.admin.hidden_topics import warn_of_hidden_topics
+from blumfeld.cli.admin.slow_changes import warn_if_slow
 from blumfeld.cli.commands.completion import complete_topics as complete_topics
 from blumfeld.cli.common.advice import advice
 from blumfeld.cli.common.output import EMPTY_CELL, json_option, show
@@ -73,9 +74,13 @@ async def command(
     before = await describe_partitions(cluster, topics or None, partition)
     if all_topics:
         await warn_of_hidden_topics(cluster)
+    began_s = cluster.env.clock.monotonic()
     # Let the controller decide which elections are needed, because a broker's metadata can be stale.
     results = await elect_leaders(cluster, list(before), unclean=unclean)
     results = {key: result for key, result in sorted(results.items()) if result.code != ErrorCode.ELECTION_NOT_NEEDED}
+    skipped = (state for key, state in before.items() if key not in results)
+    if any(state.is_offline if unclean else state.leader != state.replicas[0] for state in skipped):
+        warn_if_slow(cluster, began_s, "elected leaders that are not listed here")
     elected = [key for key, result in results.items() if not result.has_failed]
     after = before | await _wait_for_leaders(cluster, elected, unclean=unclean)
     rows = [
