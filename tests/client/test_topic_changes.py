@@ -69,7 +69,8 @@ class Scene:
     def inject(self, api, **effect):
         server = self.nodes[1].node.broker
         node = SimpleNamespace(set_middleware=server.set_middleware, member=server.broker, on_stop=[])
-        fault = Fault(id="1", apis=frozenset({api}), client_id="app", entropy=SeededEntropy(0), **effect)
+        apis = frozenset() if api is None else frozenset({api})
+        fault = Fault(id="1", apis=apis, client_id="app", entropy=SeededEntropy(0), **effect)
         FaultInjector(node).add(fault)
         return fault
 
@@ -415,3 +416,18 @@ def test_deletion_by_name_is_not_sent_again(without_ids, scene):
     scene.inject(DELETE, times=1, drop=REPLY)
     assert scene.error_of(scene.client.delete_topic("old"), scene.create_old_again()) == ErrorCode.REQUEST_TIMED_OUT
     assert scene.topics() == {"old": 5}
+
+
+@each_change
+def test_error_for_all_apis_is_not_used_up_by_the_metadata_request(scene, api):
+    scene.inject(None, error=ErrorCode.POLICY_VIOLATION, topic="new" if api is CREATE else "old", times=1)
+    assert scene.error_of(CHANGES[api](scene.client)) == ErrorCode.POLICY_VIOLATION
+
+
+@pytest.mark.parametrize("names", [None, ["old"]])
+@pytest.mark.parametrize("selection", [{}, {"topic": "old"}, {"topic": "old", "partition": 0}])
+def test_error_for_the_metadata_api_reaches_the_client(scene, names, selection):
+    scene.inject(ApiKey.METADATA, error=ErrorCode.LEADER_NOT_AVAILABLE, **selection)
+    (topic,) = scene.run(scene.client.metadata(names)).topics
+    failed = topic.partitions[0] if "partition" in selection else topic
+    assert failed.error_code == ErrorCode.LEADER_NOT_AVAILABLE

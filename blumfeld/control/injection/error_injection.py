@@ -167,6 +167,8 @@ async def _edit_response(fault: Fault, authorized: AuthorizedRequest[Any]) -> An
         if request.KEY is ApiKey.FETCH:
             session_id = response.session_id
             return response if response.error_code else _with_partition_errors(response, failed_partitions, code)
+        if request.KEY is ApiKey.METADATA:
+            response.topics = list(response.topics)  # the handler's lazy list would create them again, unedited
         for topic, result, partitions in response_topics(response, lambda topic_id: name_of(broker, topic_id)):
             if fault.partition is None and hasattr(result, "error_code"):
                 if fault.matches_partition(topic, None):

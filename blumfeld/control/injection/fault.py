@@ -17,10 +17,11 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
+from blumfeld.protocol.keys import ApiKey
+
 if TYPE_CHECKING:
     from blumfeld.env.entropy import Entropy
     from blumfeld.protocol.errors import ErrorCode
-    from blumfeld.protocol.keys import ApiKey
 
 REQUEST: Final = "request"
 REPLY: Final = "reply"
@@ -95,6 +96,8 @@ class Fault:
         """
         if self.apis and key not in self.apis:
             return False
+        if not self.apis and self.error is not None and key is ApiKey.METADATA:
+            return False  # a client needs the metadata to send the requests that are meant to fail
         if client_id != self.client_id if self.client_id is not None else is_internal_client(client_id):
             return False
         if self.group is not None and self.group not in get_groups():
