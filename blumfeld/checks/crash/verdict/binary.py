@@ -1,4 +1,4 @@
-"""Judge the keys, values and headers that are neither text nor decoded by a schema.
+"""Judge the keys, values, headers, HTTP bodies and probe lines that are neither text nor decoded by a schema.
 
 The other rules see such a *part* as text, which lacks its control bytes and invalid UTF-8. That is enough to count
 records, and to compare their readable words. This module compares the bytes, and reviews what the text has suggested.
@@ -11,7 +11,7 @@ which `values.py` has for text too, and any other change gets a note:
 
 These changes are no evidence, because they would pass as text:
 
-- `_has_varying_bytes`: The part differs between the clean runs. Example: it holds a UUID.
+- `_find_mask`: The bytes differ between the clean runs, or lie between or near such bytes. Example: a UUID.
 - `_unless_clock`: No later run has the clean bytes. Example: the clean runs shared a minute, which has since ended.
 - `_counts_starts`: A byte rises to a new value at each restart. Example: an epoch.
 - `_is_serial`: A byte numbers the records.
@@ -26,7 +26,7 @@ from __future__ import annotations
 import struct
 import zlib
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache, cached_property
@@ -38,12 +38,16 @@ from blumfeld.checks.crash.verdict.dead_letters import DeadLetters
 from blumfeld.checks.crash.verdict.expectation import Cell, Cells, Difference, Stream
 from blumfeld.checks.crash.verdict.fields import MIN_ROW_NUMBERS, is_selected
 from blumfeld.checks.crash.verdict.history import TOLERANCE
+from blumfeld.checks.crash.verdict.misread_ids import reassign
 from blumfeld.checks.crash.verdict.outcome import KINDS, Evidence, Experiment, Outcome
+from blumfeld.checks.crash.verdict.ownership import MIN_EMBEDDED_LENGTH
 from blumfeld.checks.crash.verdict.record import RunRecord
 from blumfeld.checks.crash.verdict.values import FORGOTTEN, RECURS, Change
 
 MAX_SHOWN_BYTES: Final = 8
 MAX_INFLATED_BYTES: Final = 64 << 10
+MASK_MARGIN: Final = 3
+"""The number of bytes on each side of varying ones that may be the higher digits of the same number."""
 _GZIP_OR_ZLIB: Final = zlib.MAX_WBITS | 32
 _DOUBLES: Final = struct.Struct(">d"), struct.Struct("<d")
 _MAX_AMOUNT: Final = 1e12
@@ -51,6 +55,25 @@ _ZIGZAG_ONE: Final = 2
 """The number 1 as Avro writes it."""
 _TAGGED_BYTE_SIZE: Final = 2
 """The size of a small number that Protobuf omits while it is 0."""
+
+
+@dataclass(frozen=True)
+class _Mask:
+    """The numbers of bytes at the start and at the end of a varying part that are equal in all clean runs."""
+
+    head: int
+    tail: int
+
+    def apply(self, data: bytes) -> bytes:
+        """Replace the other bytes and a margin with zeros."""
+        head, tail = max(self.head - MASK_MARGIN, 0), max(self.tail - MASK_MARGIN, 0)
+        hidden = max(len(data) - head - tail, 0)
+        return data[:head] + bytes(hidden) + data[head + hidden :]
+
+    def covers(self, clean: bytes, actual: bytes) -> bool:
+        """Return whether only the varying bytes differ, or the zeros into which their number can grow."""
+        head, tail = clean[: self.head], clean[max(len(clean) - self.tail, 0) :]
+        return actual.startswith(head.rstrip(b"\0")) and actual.endswith(tail.lstrip(b"\0"))
 
 
 @dataclass(frozen=True)
@@ -122,6 +145,7 @@ class BinaryJudge:
     def __init__(self, evidence: Evidence, record: RunRecord, letters: DeadLetters, repeat: RunRecord | None) -> None:
         self._evidence, self._record, self._letters, self._repeat = evidence, record, letters, repeat
         self._expectation = evidence.expectation
+        self._mask = cache(self._find_mask)
         self._restart_edits = cache(lambda stream, part: self._edits(self._restart_cells, stream, part))
         self._repeat_edits = cache(lambda stream, part: self._edits(self._repeat_cells, stream, part))
 
@@ -141,7 +165,7 @@ class BinaryJudge:
         cell, parts = change.cell, self._parts(change)
         if outcome.result not in KINDS:
             return outcome if outcome.result == "explained" else bytes_note(cell.place, outcome.needs)
-        if all(self._counts_starts(cell.stream, part) for part in parts):
+        if all(self._is_masked(change, part) or self._counts_starts(cell.stream, part) for part in parts):
             return bytes_note(cell.place)
         edits = (_Edit(cell, change.actual, _bytes(change.clean, part), _bytes(change.actual, part)) for part in parts)
         if outcome.reason == RECURS and not change.is_numeric and all(edit.may_count for edit in edits):
@@ -151,6 +175,12 @@ class BinaryJudge:
         if outcome.result == "lost" and is_shifted and not all(change.values(path)[1] for path in change.paths):
             return bytes_note(cell.place)
         return self._unless_clock(outcome, cell.stream, parts)
+
+    def _is_masked(self, change: Change, part: str) -> bool:
+        if self._may_be_misread(change.cell, part):
+            return True
+        mask = self._mask(change.cell.stream, part)
+        return mask is not None and mask.covers(_bytes(change.clean, part), _bytes(change.actual, part))
 
     def is_misread(self, difference: Difference) -> bool:
         """Return whether a cell has enough effects, and varying bytes make an absent one read as a repeated one."""
@@ -187,9 +217,10 @@ class BinaryJudge:
         is_masked = any(is_inside(path, [part]) for path in fields.masked)
         if is_masked or part in fields.varying_parts:
             if part == "value" or not is_masked:  # the mask of a whole value hides more than one field
-                reason = f"the bytes of {part} in {place_name(place)} vary without a fault, and are not compared"
+                reason = f"the bytes of {part} in {place_name(place)} that vary without a fault are not compared"
                 yield Outcome("explained", reason, place)
-            return
+            if self._mask(stream, part) is None:
+                return
         for edit in self._edits(self._cells, stream, part):
             yield self._judge_edit(edit, part)
 
@@ -216,9 +247,17 @@ class BinaryJudge:
     def _is_data(self, edit: _Edit, part: str) -> bool:
         """Return whether an edit may damage a result. One that names no input must repeat another result."""
         clean = [_bytes(effect, part) for effect in self._clean_effects(edit.cell.stream)]
+        if self._may_be_misread(edit.cell, part):
+            return False
         if edit.cell.owner is None:
             return edit.actual in clean and not self._expectation.is_counter(edit.cell)
         return not edit.is_equivalent and not _is_serial(edit, clean)
+
+    def _may_be_misread(self, cell: Cell, part: str) -> bool:
+        """Return whether varying bytes may have paired the effects of different inputs, which have no keys."""
+        has_clear_id = cell.owner is not None and len(cell.owner.id) >= MIN_EMBEDDED_LENGTH
+        has_key = any(effect.key for effect in self._clean_cells.get(cell, ()))
+        return not (has_clear_id or has_key) and self._mask(cell.stream, part) is not None
 
     def _is_forgotten(self, edit: _Edit, part: str) -> bool:
         edits = [e for e in self._restart_edits(edit.cell.stream, part) if not e.is_equivalent]
@@ -255,12 +294,36 @@ class BinaryJudge:
 
     def _edits(self, cells: Cells, stream: Stream, part: str) -> list[_Edit]:
         """Pair the clean bytes that a run lacks with those that it has instead, from the end of each cell."""
-        edits: list[_Edit] = []
+        mask, edits = self._mask(stream, part), list[_Edit]()
+
+        def read(effect: Content) -> bytes:
+            return mask.apply(_bytes(effect, part)) if mask else _bytes(effect, part)
+
         for cell, clean in self._clean_cells.items():
             if cell.stream == stream and len(actual := cells.get(cell, [])) >= len(clean):
-                pairs = zip(_surplus(clean, actual, part)[::-1], _surplus(actual, clean, part)[::-1], strict=False)
-                edits += (_Edit(cell, new, _bytes(old, part), _bytes(new, part)) for old, new in pairs)
-        return edits
+                pairs = zip(_surplus(clean, actual, read)[::-1], _surplus(actual, clean, read)[::-1], strict=False)
+                edits += (_Edit(cell, new, read(old), read(new)) for old, new in pairs)
+        if mask is None:
+            return edits
+        # Another length shifts the mask, and digits may belong to a row number that the text has masked.
+        return [e for e in edits if len(e.clean) == len(e.actual) and not e.replaced[0].isdigit()]
+
+    def _find_mask(self, stream: Stream, part: str) -> _Mask | None:
+        """Return the mask of a part, or None if its bytes are equal in all clean runs."""
+        fields = self._expectation.fields.get(stream)
+        if fields is None or part not in fields.varying_parts:
+            return None
+        first, *others = (self._expectation.cells(run.effects) for run in self._expectation.runs)
+        cells = ((first[cell], other.get(cell, ())) for other in others for cell in first if cell.stream == stream)
+        pairs = [(_bytes(a, part), _bytes(b, part)) for effects in cells for a, b in zip(*effects, strict=False)]
+        heads = [_common_length(a, b) for a, b in pairs if a != b]
+        tails = [_common_length(a[::-1], b[::-1]) for a, b in pairs if a != b]
+        return _Mask(min(heads), min(tails)) if heads else None
+
+    def _cells_of(self, effects: Sequence[Content]) -> Cells:
+        cells = self._expectation.cells(effects)
+        reassign(self._expectation, cells)
+        return cells
 
     def _clean_effects(self, stream: Stream) -> list[Content]:
         return [effect for cell, found in self._expectation.clean.items() if cell.stream == stream for effect in found]
@@ -272,16 +335,16 @@ class BinaryJudge:
 
     @cached_property
     def _cells(self) -> Cells:
-        return self._expectation.cells(self._record.effects)
+        return self._cells_of(self._record.effects)
 
     @cached_property
     def _repeat_cells(self) -> Cells:
-        return self._expectation.cells(self._repeat.effects if self._repeat else ())
+        return self._cells_of(self._repeat.effects if self._repeat else ())
 
     @cached_property
     def _restart_cells(self) -> Cells:
         restart = self._evidence.steady_restart
-        return self._expectation.cells(restart.effects if restart and self._record.has_new_process else ())
+        return self._cells_of(restart.effects if restart and self._record.has_new_process else ())
 
 
 def _bytes(effect: Content, part: str) -> bytes:
@@ -299,11 +362,11 @@ def _values(cells: Cells, stream: Stream, part: str) -> set[tuple[Cell, bytes]]:
     return {(cell, data) for cell, effect in effects if (data := _bytes(effect, part))}
 
 
-def _surplus(effects: Sequence[Content], others: Sequence[Content], part: str) -> list[Content]:
+def _surplus(effects: Sequence[Content], others: Sequence[Content], read: Callable[[Content], bytes]) -> list[Content]:
     """Return the effects that remain when each of the others has cancelled one with the same bytes."""
-    unmatched, surplus = Counter(_bytes(other, part) for other in others), []
+    unmatched, surplus = Counter(map(read, others)), []
     for effect in effects:
-        unmatched[data := _bytes(effect, part)] -= 1
+        unmatched[data := read(effect)] -= 1
         if unmatched[data] < 0:
             surplus.append(effect)
     return surplus

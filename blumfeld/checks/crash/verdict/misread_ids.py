@@ -54,8 +54,8 @@ def reassign(expectation: Expectation, actual: Cells) -> None:
         """Take an effect from a cell that can spare it, or that can replace it in the same way."""
         for source in list(actual):
             if source not in visited and len(visited) <= MAX_DONORS:
-                effect = next((e for e in doubtful(source) if _may_belong(expectation, e, source, target)), None)
-                if effect is not None:
+                candidates = (e for e in doubtful(source) if _may_belong(expectation, e, source, target))
+                if effect := max(candidates, key=lambda e: _spells(e, target), default=None):
                     visited.add(source)
                     if surplus(source) > 0 or fill(source, visited):
                         move(effect, source, target)

@@ -84,6 +84,22 @@ def test_forgotten_state_is_found(name, where, field):
         assert results & {"wrong", "lost"}
 
 
+@pytest.mark.parametrize("name", ["struct", "little-endian", "msgpack"])
+@pytest.mark.parametrize("clock", ["seconds", "milliseconds"])
+@pytest.mark.parametrize("field", ["count", "attempts", "epoch"])
+def test_the_bytes_beside_a_timestamp_are_compared(name, clock, field):
+    number = (HARMLESS | FORGOTTEN)[field]
+    twin = Twin(lambda values: FORMATS[name](flatten(values)), "value", lambda t: [number(t), HARMLESS[clock](t)])
+    for lives in RESTART, REDELIVERY:
+        assert twin.failures(*lives) == ({"wrong"} if field in FORGOTTEN else set())
+
+
+@pytest.mark.parametrize("name", ["struct", "little-endian", "protobuf"])
+def test_a_duration_of_control_bytes_may_grow_after_a_restart(name):
+    twin = Twin(FORMATS[name], "value", lambda t: t.chance.randrange(1, 9) + 352 * bool(t.start))
+    assert not twin.failures(*RESTART)
+
+
 def test_a_finding_shows_the_bytes():
     outcome = Twin(FORMATS["protobuf"], "whole value", FORGOTTEN["count"]).outcomes(*RESTART)[0]
     assert outcome.effects[0].startswith("value should be 0x0803, not 0x0801, in out: key ana")
@@ -123,7 +139,7 @@ def test_an_ignored_field_covers_its_bytes(where, name):
 
 def test_a_value_that_varies_gets_a_note():
     (outcome,) = Twin(STRUCT, "value", HARMLESS["random ID"]).outcomes(*RESTART)
-    assert outcome.reason == "the bytes of value in out vary without a fault, and are not compared"
+    assert outcome.reason == "the bytes of value in out that vary without a fault are not compared"
 
 
 @pytest.mark.parametrize(

@@ -41,3 +41,9 @@ def test_a_byte_that_extends_an_id_changes_no_result(ids, where, byte, first_run
 def test_a_repeat_of_another_input_hides_no_loss():
     service = twin("o-{}", "value without a key", b"\0", CLEAN_RUNS)
     assert service.failures(ALL[:5], [ALL[4], *ALL[6:]]) == {"lost"}
+
+
+def test_an_epoch_may_look_like_the_length_of_a_shorter_id():
+    orders = [order | {"id": f"o-{n}"} for n, order in enumerate(ORDERS, 1)]
+    service = Twin(FORMATS["struct"], "value without a key", lambda twin: twin.start + 1, orders=orders)
+    assert not service.failures(*RESTART)
