@@ -6,6 +6,7 @@ Every event runs under `SyncLimit`, with more partitions on each broker than tha
 import asyncio
 import time
 from contextlib import asynccontextmanager
+from functools import partial
 
 import pytest
 from aiokafka import AIOKafkaProducer, TopicPartition
@@ -30,6 +31,8 @@ class Scene:
     def __init__(self, world, partitions):
         self.world, self.partitions = world, partitions
         self.limits = [SyncLimit(self.node(node_id).host) for node_id in BROKERS]
+        for node in world.brokers.values():  # No event cuts the power, and tracking durable names takes quadratic time.
+            node.host.disk.sync_directory = partial(node.host.disk.check, "sync_directory")
         self.waits_s = []
         self._probe = None
         self._is_over = False
@@ -208,6 +211,7 @@ def run(event, partitions, other_config=None):
         scene = Scene(world, partitions)
         await event(scene)
         await scene.finish()
+        print(f"{event.__name__}: the longest wait was {max(scene.waits_s):.2f} s")
         return max(scene.waits_s)
 
     return main()
