@@ -176,9 +176,12 @@ class Check:
 
     def _try_variants(self, name: str, run: Run, outcomes: list[Outcome]) -> tuple[Run, list[Outcome]]:
         """Judge the variants of a run up to the first finding. What a variant leaves in doubt is only a note."""
+        # A verdict may need a further clean run. Its gaps and masks must not change the results of other runs.
+        trial = replace(self, report=Report(), _tried=set(self._tried))
+        trial._baseline = replace(self._baseline)
         for moment, drive in () if self._has_finding(name, outcomes) else run.variants.items():
             try:
-                variant, further = self._judge(f"{name} {moment}", drive)
+                variant, further = trial._judge(f"{name} {moment}", drive)
             except NotChecked as reason:
                 run.remarks.append(f"the run with the fault {moment} has no result: {reason}")
                 continue

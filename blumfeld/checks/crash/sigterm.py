@@ -83,8 +83,6 @@ def _stop_in_request(run: Run) -> None:
     def release_when_due(since_signal_s: float) -> bool:
         nonlocal released_s
         if since_signal_s > HOLD_AFTER_SIGTERM_S and not released_s:
-            if trap.is_abandoned:  # the service's own timeout has ended the request
-                run.faults.add("error")
             run.note("the proxy holds no request from now on")
             proxy.release()
             released_s = time.time()
@@ -99,6 +97,8 @@ def _stop_in_request(run: Run) -> None:
     if trap.hit is None:
         run.unexercised = f"no request to a dependency was in progress at SIGTERM; {REPEAT_CLEAN_RUN}"
     else:
+        # The service may have given up and recorded a failure. To the proxy, that looks like its exit.
+        run.faults.add("error")
         request = f"request to {trap.hit.request.dependency}"
         run.fault_note = trap.hit.at_ms, f"a {request} is held: it is neither applied nor answered"
         run.notes.append(run.fault_note)

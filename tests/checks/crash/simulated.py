@@ -33,6 +33,8 @@ class Traits:
     notices_sigterm_after_s: float = 0.0
     commits_early_at: str = ""
     """The bug: at `sigterm` or `revoke`, it commits the orders that it has not written."""
+    write_timeout_s: float = float("inf")
+    """The time after which it gives up on a held write, and stores the orders as failed."""
     evades_faults: bool = False
     ignored_topic: str = ""
     """A further input topic, which it does not read."""
@@ -135,6 +137,9 @@ class Process:
                 )
                 self._buffer += (o for r in records for o in self._traits.billed if r.value == _value(o))
                 self._write_s = min(self._write_s, self._clock.now_s + self._traits.buffer_s)
+        if self._clock.now_s >= self._write_s + self._traits.write_timeout_s:
+            self._broker.store(self._buffer, status="failed")
+            self._buffer = []
         if self._clock.now_s >= self._write_s and (not self._buffer or self._broker.write(self._buffer)):
             self._buffer, self._write_s = [], float("inf")
             self.commit()
@@ -177,8 +182,12 @@ class Broker:
             self._has_fired |= self._has_fault
             if self._has_fault or (self._api and self._api.holds_request(self.clock)):
                 return False
-        self._output += (Content.of(self.traits.place, {"value": json.dumps({"order": order})}) for order in orders)
+        self.store(orders)
         return True
+
+    def store(self, orders, status="billed"):
+        values = (json.dumps({"order": order, "status": status}) for order in orders)
+        self._output += (Content.of(self.traits.place, {"value": value}) for value in values)
 
     def _call(self, route, **_):
         if route in ("crash-test/fault", "crash-test/release"):

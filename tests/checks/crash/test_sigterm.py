@@ -2,11 +2,11 @@
 
 import pytest
 
-from blumfeld.checks.crash import NotChecked, check, sigterm
+from blumfeld.checks.crash import NotChecked, check, clean_runs, sigterm
 from blumfeld.checks.crash.report_directory import junit_xml
 from blumfeld.checks.crash.verdict.content import PROBE
 from blumfeld.checks.crash.verdict.outcome import Outcome
-from tests.checks.crash.simulated import crash_test, not_exercised
+from tests.checks.crash.simulated import ORDERS, crash_test, not_exercised
 
 WORK = {"output": {}, "buffer": {"place": PROBE, "buffer_s": 1}, "request": {"place": PROBE, "has_api": True}}
 
@@ -23,6 +23,13 @@ def test_a_service_that_finishes_its_work_passes(work):
     report = crash_test("sigterm", **WORK[work])
     assert report.exit_code(is_strict=True) == 0
     assert not not_exercised(report)
+
+
+@pytest.mark.parametrize(("timeout_s", "delay_s"), [(0.5, 0), (1, 0), (1, 1.7)])
+def test_a_service_may_time_out_on_the_held_request_and_record_the_failure(timeout_s, delay_s):
+    report = crash_test("sigterm", **WORK["request"], write_timeout_s=timeout_s, notices_sigterm_after_s=delay_s)
+    assert report.exit_code(is_strict=True) == 0
+    assert ("sigterm", "inputs went to probe instead") in report.notes
 
 
 def test_a_release_before_the_service_stops_is_in_the_summary_and_changes_no_result():
@@ -68,3 +75,18 @@ def test_a_doubt_in_a_variant_is_only_a_note(monkeypatch, doubt):
     report = crash_test("sigterm", **WORK["buffer"])
     assert report.exit_code(is_strict=True) == 0
     assert ("sigterm", "with the fault after a fetch, a total differs") in report.notes
+
+
+def test_an_experiment_for_a_variant_changes_only_the_notes(monkeypatch):
+    stepwise = clean_runs.stepwise
+
+    def stepwise_with_other_effects(run):
+        stepwise(run)
+        run.broker.store(ORDERS[-1:])
+
+    usual = crash_test("sigterm", **WORK["buffer"], billed=ORDERS[:-1])
+    verdicts = iter([[], [Outcome("unknown", "a row differs", effects=["7"], needs="stepwise")], []])
+    monkeypatch.setattr(check, "judge", lambda *_: next(verdicts))
+    monkeypatch.setattr(clean_runs, "stepwise", stepwise_with_other_effects)
+    report = crash_test("sigterm", **WORK["buffer"], billed=ORDERS[:-1])
+    assert report.to_json() | {"notes": []} == usual.to_json() | {"notes": []}
