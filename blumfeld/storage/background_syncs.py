@@ -34,7 +34,7 @@ class BackgroundSyncs:
 
     def __init__(self, executor: Executor) -> None:
         self._executor = executor
-        self._lock = threading.RLock()  # An executor may run a job inside `submit`.
+        self._lock = threading.Lock()
         self._preparations: OrderedDict[Log, None] = OrderedDict()
         self._flushes: OrderedDict[Log, int] = OrderedDict()
         self._running = 0
@@ -43,13 +43,13 @@ class BackgroundSyncs:
         """Do the syncs of a log's next roll in a worker thread."""
         with self._lock:
             self._preparations[log] = None
-            self._start_next()
+        self._start_next()
 
     def flush(self, log: Log, up_to: int) -> None:
         """Flush a log up to an offset in a worker thread."""
         with self._lock:
             self._flushes[log] = max(up_to, self._flushes.get(log, 0))
-            self._start_next()
+        self._start_next()
 
     def cancel(self) -> None:
         """Drop the waiting jobs. Call this before the executor shuts down."""
@@ -58,15 +58,16 @@ class BackgroundSyncs:
             self._flushes.clear()
 
     def _start_next(self) -> None:
-        if self._running == MAX_RUNNING:
-            return
-        if self._preparations:
-            job = partial(prepare_roll, self._preparations.popitem(last=False)[0])
-        elif self._flushes:
-            job = partial(_flush, *self._flushes.popitem(last=False))
-        else:
-            return
-        self._running += 1
+        with self._lock:
+            if self._running == MAX_RUNNING:
+                return
+            if self._preparations:
+                job = partial(prepare_roll, self._preparations.popitem(last=False)[0])
+            elif self._flushes:
+                job = partial(_flush, *self._flushes.popitem(last=False))
+            else:
+                return
+            self._running += 1
         self._executor.submit(self._run, job)
 
     def _run(self, job: Callable[[], None]) -> None:
@@ -75,6 +76,7 @@ class BackgroundSyncs:
         finally:
             with self._lock:
                 self._running -= 1
+            with suppress(RuntimeError):  # The executor has shut down, and closing a log flushes it.
                 self._start_next()
 
 
