@@ -137,7 +137,8 @@ class Port(ControlServer):
         result = function(self._node, **read_arguments(name, keyword_parameters(function), query, arguments))
         if isinstance(result, Awaitable):
             result = await result
-        return await self._thread.do(encode_json, result)
+        is_small = result is None or isinstance(result, int)
+        return encode_json(result) if is_small else await self._thread.do(encode_json, result)
 
 
 def _parse_arguments(body: bytes) -> dict[str, Any]:
