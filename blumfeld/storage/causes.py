@@ -17,7 +17,10 @@ class DeletionCause(Enum):
         "start offset or the pruning of `__share_group_state`"
     )
     COMPACTION = "Segments that compaction has replaced under the topic's `cleanup.policy`"
-    REMOVED_REPLICA = "A log whose topic deletion or reassignment the broker has replayed, also for a test's `reset()`"
+    REMOVED_REPLICA = (
+        "A log whose topic deletion or reassignment the broker has replayed, also for a test's `reset()`, and the copy "
+        "that an interrupted `restore()` has written"
+    )
     MOVE = "The source of a finished move between log directories, or the destination of a cancelled one"
     SNAPSHOT = "Metadata segments and snapshots that a later snapshot covers"
     UNFINISHED_WRITE = "The output of a failed append, or of an unfinished compaction, snapshot, backup or copy"
