@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
+from collections.abc import Collection
 from functools import partial
 from typing import Final
 
@@ -30,10 +31,13 @@ PROMPT_STOP_S: Final = 0.5
 """The time after its last write within which a service that was only waiting for it leaves its group, or exits."""
 HANDOVER_S: Final = 0.1
 """The time that a client gets to pass fetched records to the service's code."""
+SLOW_PROBE_S: Final = 0.2
+"""The duration above which a probe follows the signal, because the service could empty its buffer meanwhile."""
 _NO_WORK: Final = (
     "no unfinished input was seen at SIGTERM; name the service's database or API with --postgres, --http or "
     "--dependency, or delay each of its writes by 0.2 s for this test"
 )
+_SLOW_PROBE: Final = f", and keep any --probe faster than {SLOW_PROBE_S:g} s"
 
 
 def sigterm(waiter: Waiter, topic: str | None) -> None:
@@ -151,22 +155,29 @@ def _stop_at_first_effect(waiter: Waiter) -> None:
     may_have_wrapper = _stopping_s(run, signalled_s) > signalled_s + run.service.timeout_s * WRAPPER_SHARE
     run.unexercised = work.why_unexercised(signalled_s)
     if not (run.unexercised and may_have_wrapper):  # no variant could choose the moment of a signal that late
-        run.variants["after a fetch"] = _stop_after_fetch
+        run.variants["after a fetch"] = partial(_stop_after_fetch, has_slow_probe=work.has_slow_probe)
         if any((baseline.dependencies or {}).values()):
             run.variants["in a request"] = _stop_in_request
     waiter.finish()
 
 
-def _stop_after_fetch(run: Run) -> None:
+def _stop_after_fetch(run: Run, *, has_slow_probe: bool) -> None:
     waiter, target = Waiter(run), run.baseline.target()
     work = _Work(waiter)
+
+    def feed_rest() -> None:
+        run.feed(target.burst)
+        if has_slow_probe:
+            work.observe(late=[index for index in target.burst if index > target.input])
+
     # Polling is fastest just after an input, so the service starts first.
     begin(run, [index for index in target.burst if index <= target.input], partial(start_fetching, run))
     run.until(run.has_fetched_all, idle_s=QUIET_S, restarts=False)
     time.sleep(HANDOVER_S)
-    work.observe()
+    if not has_slow_probe:
+        work.observe()
     signalled_s = time.time()
-    run.stop(after_signal=partial(run.feed, target.burst))
+    run.stop(after_signal=feed_rest)
     run.unexercised = work.why_unexercised(signalled_s)
     waiter.finish()
 
@@ -178,20 +189,25 @@ class _Work:
         self._waiter, self._run = waiter, waiter.run
         self._effects: Counter[str] | None = None
         self._lacks_effects = False
+        self.has_slow_probe = False
 
-    def observe(self) -> None:
-        """Read the effects at the time of the signal."""
+    def observe(self, late: Collection[int] = ()) -> None:
+        """Read the effects at the time of the signal. The `late` inputs were fed after it."""
+        began_s = time.monotonic()
         if self._run.instances and self._run.probe_now():
+            self.has_slow_probe = time.monotonic() - began_s > SLOW_PROBE_S
             self._effects = self._caused()
             pending = [index for outcome in self._waiter.outstanding() for index in outcome.inputs]
-            self._lacks_effects = any(self._run.result.fetches[index] for index in pending)
+            self._lacks_effects = any(self._run.result.fetches[index] for index in pending if index not in late)
 
     def why_unexercised(self, signalled_s: float) -> str:
         """Return why the stop that has just ended proves nothing, or an empty string."""
         stopping_s, progress_s = _stopping_s(self._run, signalled_s), time.time() - self._run.idle_s
         if stopping_s > max(signalled_s + HOLD_AFTER_SIGTERM_S, progress_s + PROMPT_STOP_S):
             return _late_stop(stopping_s - signalled_s)
-        return "" if self._was_unfinished() else _NO_WORK
+        if self._was_unfinished():
+            return ""
+        return _NO_WORK + _SLOW_PROBE if self.has_slow_probe else _NO_WORK
 
     def _was_unfinished(self) -> bool:
         """Return whether a fetched input lacked its effect at the signal, or an input has had an effect since."""

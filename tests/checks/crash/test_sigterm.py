@@ -4,6 +4,7 @@ import pytest
 
 from blumfeld.checks.crash import NotChecked, check, clean_runs, sigterm
 from blumfeld.checks.crash.report_directory import junit_xml
+from blumfeld.checks.crash.run import Run
 from blumfeld.checks.crash.verdict.content import PROBE
 from blumfeld.checks.crash.verdict.outcome import Outcome
 from tests.checks.crash.simulated import ORDERS, crash_test, not_exercised
@@ -57,8 +58,29 @@ def test_work_that_ends_long_before_the_service_stops_is_no_evidence(work, delay
     assert "exec" in note
 
 
+@pytest.mark.parametrize("probe_s", [0.1, 0.7, 3])
+def test_a_slow_probe_does_not_delay_the_signal_until_the_buffer_is_written(monkeypatch, probe_s):
+    probe_now, stop, buffered = Run.probe_now, Run.stop, []
+
+    def probe_slowly(run):
+        run.broker.clock.sleep(probe_s)
+        for process in run.broker.processes:
+            process.work()
+        return probe_now(run)
+
+    def note_buffer_and_stop(run, *arguments, **options):
+        buffered.extend(order for process in run.broker.processes for order in process._buffer)
+        stop(run, *arguments, **options)
+
+    monkeypatch.setattr(Run, "probe_now", probe_slowly)
+    monkeypatch.setattr(Run, "stop", note_buffer_and_stop)
+    report = crash_test("sigterm", place=PROBE, buffer_s=0.5)
+    assert buffered, "no SIGTERM met a buffered order"
+    assert report.exit_code(is_strict=True) == 0
+
+
 def test_a_variant_without_a_result_is_only_a_note(monkeypatch):
-    def fail(_):
+    def fail(*_, **__):
         raise NotChecked("the service did not fetch its input")
 
     monkeypatch.setattr(sigterm, "_stop_after_fetch", fail)
