@@ -42,6 +42,16 @@ def test_a_process_runs_until_its_last_thread_has_exited(monkeypatch, tmp_path, 
     assert Process.of(7).started == ("1234 ticks after boot this" if is_running else None)
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has /proc")
+def test_a_process_under_qemu_records_the_start_time_that_others_read(monkeypatch, tmp_path):
+    (tmp_path / "proc/7/task/7").mkdir(parents=True)
+    (tmp_path / "proc/7/task/7/stat").write_text(f"7 (qemu) S {'0 ' * 16}1 0 1234 0\n")
+    (tmp_path / "proc/7/stat").write_text(f"7 (python) R {'0 ' * 16}1 0 1236 0\n")  # QEMU's imitation
+    monkeypatch.setattr(records, "Path", lambda path: tmp_path / path.lstrip("/"))
+    monkeypatch.setattr(records, "_boot_id", lambda: "this")
+    assert Process.of(7).started == "1234 ticks after boot this"
+
+
 @pytest.mark.parametrize(
     ("status", "started"),
     [(psutil.STATUS_SLEEPING, "7.5"), (psutil.STATUS_STOPPED, "7.5"), (psutil.STATUS_ZOMBIE, None), (None, None)],
