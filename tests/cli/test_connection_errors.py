@@ -12,7 +12,7 @@ from blumfeld.node.ports import free_port
 from blumfeld.testing import Cluster, Kafka
 from tests.cli.fake_server import fake_server
 from tests.cli.shell import Shell, blumfeld, in_terminal
-from tests.console.surfer import ORIGIN, Surfer
+from tests.console.console_client import ORIGIN, ConsoleClient
 from tests.helpers.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -67,9 +67,9 @@ async def test_commands_and_the_console_leave_an_advertised_cluster_unchanged(ka
         for line in ("topics", "groups", "brokers", f"describe {topic} --verbose"):
             assert blumfeld(*line.split(), bootstrap=address).returncode == 0
         assert "belongs to another cluster" in blumfeld("doctor", address).stdout
-        async with Surfer(address) as surfer:
-            token = (await surfer.get("/new-topic")).soup.select_one("[name=token]")["value"]
-            page = await surfer.post(f"/topics/{topic}/purge", {"token": token, "name": topic}, origin=ORIGIN)
+        async with ConsoleClient(address) as console_client:
+            token = (await console_client.get("/new-topic")).soup.select_one("[name=token]")["value"]
+            page = await console_client.post(f"/topics/{topic}/purge", {"token": token, "name": topic}, origin=ORIGIN)
             assert "belongs to another cluster" in page.text
     assert [record.value for record in kafka.consume(topic)] == [b"keep me"]
 

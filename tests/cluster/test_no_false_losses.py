@@ -23,7 +23,7 @@ class History:
         self.random = Random(seed)
         self.disk = FaultyDisk(seed)
         self.broker = Broker(self.disk, "/data")
-        self.broker.office.executor = InlineThread()
+        self.broker.manager_harness.executor = InlineThread()
         self.restart("stop")
         self.create_topic()
 
@@ -48,7 +48,7 @@ class History:
         self.broker.commit(PartitionChangeRecord(partition_id=0, topic_id=self.topic_id, leader=leader))
 
     def append(self) -> None:
-        partition, now_ms = self.broker.partition, self.broker.office.clock.time_ms()
+        partition, now_ms = self.broker.partition, self.broker.manager_harness.clock.time_ms()
         log, epoch = partition.log, partition.leader_epoch
         shape = {"count": self.random.randint(1, 3), "key": b"%d" % self.random.randrange(3), "timestamp": now_ms}
         if partition.is_leader:
@@ -70,7 +70,7 @@ class History:
             lambda: log.advance_log_start_offset(random.randint(0, log.high_watermark)): 3,
             lambda: log.truncate_to(random.randint(log.high_watermark, log.log_end_offset)): 3,
             lambda: log.truncate_and_start_at(log.log_end_offset + random.randint(1, 9)): 1,
-            lambda: self.broker.office.advance(ms=random.choice([1, 6_000, 61_000, 301_000])): 12,
+            lambda: self.broker.manager_harness.advance(ms=random.choice([1, 6_000, 61_000, 301_000])): 12,
         }
         random.choices(list(choices), list(choices.values()))[0]()
 
@@ -78,7 +78,7 @@ class History:
         if how == "stop":
             self.broker.stop()
         else:
-            self.broker.office.release()
+            self.broker.manager_harness.release()
             self.disk.crash() if how == "power cut" else self.disk.kill()
         self.broker.start()
 
@@ -113,7 +113,7 @@ def test_crash_within_retention_compaction_or_delete_records_loses_no_replica(se
         history.disk.cut_power_after(random.randrange(60))
         with suppress(PowerCut):
             for ms in (301_000, *[0] * 8):
-                broker.office.advance(ms=ms)
+                broker.manager_harness.advance(ms=ms)
         history.disk.crash()
         history.restart("power cut")
         assert broker.offsets is not None

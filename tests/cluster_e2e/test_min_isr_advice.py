@@ -11,7 +11,7 @@ from click.testing import CliRunner
 from blumfeld.cli.kafka_tools import run_tool
 from blumfeld.cli.main import cli
 from blumfeld.testing import Cluster
-from tests.console.surfer import Surfer
+from tests.console.console_client import ConsoleClient
 
 ORIGIN = "min.insync.replicas=2 comes from the cluster-wide default, which matches the static config (profile durable)"
 
@@ -42,10 +42,10 @@ def logged(cluster, text):
 
 
 async def topic_page(servers, topic, **new_topic):
-    async with Surfer(servers) as surfer:
+    async with ConsoleClient(servers) as console_client:
         if new_topic:
-            return await surfer.send(await surfer.get("/new-topic"), "Create", name=topic, **new_topic)
-        return await surfer.get(f"/topics/{topic}")
+            return await console_client.send(await console_client.get("/new-topic"), "Create", name=topic, **new_topic)
+        return await console_client.get(f"/topics/{topic}")
 
 
 def test_every_way_to_create_a_topic_warns_only_without_a_spare_replica(cluster, capsys):

@@ -12,7 +12,7 @@ import pytest_asyncio
 
 from blumfeld.console import active_faults, control, overview, schemas, search, visit
 from blumfeld.testing import Cluster, Kafka
-from tests.console.surfer import Surfer, site_of
+from tests.console.console_client import ConsoleClient, site_of
 
 if TYPE_CHECKING:
     from playwright.async_api import Browser as Chromium
@@ -47,9 +47,9 @@ def default_page_wait() -> None:
 
 
 @pytest.fixture
-async def surfer(kafka_broker: Cluster) -> AsyncIterator[Surfer]:
-    async with Surfer(kafka_broker.bootstrap_servers) as surfer:
-        yield surfer
+async def console_client(kafka_broker: Cluster) -> AsyncIterator[ConsoleClient]:
+    async with ConsoleClient(kafka_broker.bootstrap_servers) as console_client:
+        yield console_client
 
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from urllib.parse import urlencode
 
-from tests.console.surfer import Page
+from tests.console.console_client import Page
 
 
 def url(topic: str, **query: object) -> str:

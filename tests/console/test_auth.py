@@ -16,7 +16,7 @@ from blumfeld.env.environment import Env
 from blumfeld.env.memory_disk import MemoryDisk
 from blumfeld.env.net import RealNetwork
 from blumfeld.web import server
-from tests.console.surfer import site_of
+from tests.console.console_client import site_of
 
 HOST = "127.0.0.1:9080"
 HERE = {"sec-fetch-site": "same-origin"}

@@ -19,8 +19,8 @@ from blumfeld.env.environment import Env
 from blumfeld.testing import Cluster, Kafka, unique_name
 from tests.console.browser import LOOK, WINDOWS
 from tests.console.conftest import WAIT_S
+from tests.console.console_client import site_of
 from tests.console.page_paths import page_paths
-from tests.console.surfer import site_of
 from tests.interop.java import require_java
 from tests.interop.kafka import ApacheKafka
 

@@ -15,7 +15,7 @@ from blumfeld.console.pages.clients import load_clients
 from blumfeld.control.injection.fault_injector import FaultInjector
 from blumfeld.control.node import BadRequest
 from blumfeld.testing import Cluster, Kafka, unique_name
-from tests.console.surfer import Surfer
+from tests.console.console_client import ConsoleClient
 
 AN_HOUR_MS = 3_600_000
 
@@ -56,16 +56,16 @@ class Tells(Controls):
 
 async def test_authenticated_user_is_shown(kafka_broker: Cluster) -> None:
     controls = Tells(clients=[told(1, writes={"orders": 5})], clock={"frozen": False, "ahead_ms": 0})
-    async with Surfer(kafka_broker.bootstrap_servers, controls=controls) as surfer:
-        [row] = (await surfer.get("/clients")).rows()
+    async with ConsoleClient(kafka_broker.bootstrap_servers, controls=controls) as console_client:
+        [row] = (await console_client.get("/clients")).rows()
         assert (row["client"], row["user"], row["connections"]) == ("waiter", "ada", "2")
-        page = await surfer.get("/clients/client?client_id=waiter&software=librdkafka+2.6&host=::1&user=ada")
+        page = await console_client.get("/clients/client?client_id=waiter&software=librdkafka+2.6&host=::1&user=ada")
         assert "user ada" in page.main
 
 
-async def test_client_pages_explain_that_they_need_control_ports(surfer: Surfer, kafka: Kafka) -> None:
+async def test_client_pages_explain_that_they_need_control_ports(console_client: ConsoleClient, kafka: Kafka) -> None:
     for path in "/clients", f"/topics/{kafka.topic()}/clients":
-        page = await surfer.get(path)
+        page = await console_client.get(path)
         assert "The Kafka protocol cannot list connected clients" in page.main
         assert page.command[:3] == ["blumfeld", "up", "--console"]
 
@@ -76,26 +76,26 @@ async def test_topic_page_shows_producers_and_their_errors(
     ports = {1: str(kafka_broker.control().url), 2: f"http://{refusing_address}"}
     topic, name = kafka.topic(), unique_name("waiter")
     producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "client.id": name})
-    async with Surfer(kafka.bootstrap_servers, controls=Controls(lambda: ports)) as surfer:
-        page = await surfer.get(f"/topics/{topic}/clients")
+    async with ConsoleClient(kafka.bootstrap_servers, controls=Controls(lambda: ports)) as console_client:
+        page = await console_client.get(f"/topics/{topic}/clients")
         assert "Some clients may be missing: the control port of node 2" in page.main
         with kafka_broker.fault("produce", error="NOT_ENOUGH_REPLICAS", topic=topic, times=1):
             producer.produce(topic, b"two coffees")
             assert producer.flush(20) == 0
-        page = await surfer.until(f"/topics/{topic}/clients", lambda page: page.rows())
+        page = await console_client.until(f"/topics/{topic}/clients", lambda page: page.rows())
         [row] = page.rows()
         assert (row["client"], row["produces to"], row["state"]) == (name, topic, "NOT_ENOUGH_REPLICAS")
         assert "1 client produced to this topic and none consumed" in page.main
         assert f"{name} received NOT_ENOUGH_REPLICAS from PRODUCE" in page.main
-        page = await surfer.get(page.soup.select_one("tbody a")["href"])
+        page = await console_client.get(page.soup.select_one("tbody a")["href"])
         assert "NOT_ENOUGH_REPLICAS from PRODUCE for" in page.main
         assert f"{topic} now has enough in-sync replicas." in page.main
         assert "PRODUCE" in {row["request"] for row in page.rows("requests")}
         with kafka_broker.fault("produce", throttle=0.05, topic=topic, times=1):
             producer.produce(topic, b"a tea")
             assert producer.flush(20) == 0
-        await surfer.until(page.url, lambda page: "last throttle time was 50 ms" in page.main)
-        page = await surfer.get("/clients/client?client_id=nobody")
+        await console_client.until(page.url, lambda page: "last throttle time was 50 ms" in page.main)
+        page = await console_client.get("/clients/client?client_id=nobody")
         assert (page.status, "nobody has disconnected" in page.main) == (400, True)
 
 
@@ -103,12 +103,12 @@ async def test_topic_page_shows_producers_and_their_errors(
 async def test_client_ids_may_contain_special_characters(kafka_broker: Cluster, kafka: Kafka, name: str) -> None:
     producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "client.id": name})
     producer.list_topics(timeout=20)
-    async with Surfer(
+    async with ConsoleClient(
         kafka.bootstrap_servers, controls=Controls(lambda: {1: str(kafka_broker.control().url)})
-    ) as surfer:
-        page = await surfer.get("/clients")
+    ) as console_client:
+        page = await console_client.get("/clients")
         link = next(link for link in page.soup.select("tbody a") if link.get_text() == name.replace("\x1b", "\\x1b"))
-        assert (await surfer.get(link["href"])).status == 200
+        assert (await console_client.get(link["href"])).status == 200
 
 
 async def test_rejection_by_a_controller_only_node_is_not_reported_as_a_failure() -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from blumfeld.console.control import Controls
 from blumfeld.testing import Cluster, Kafka
-from tests.console.surfer import site_of
+from tests.console.console_client import site_of
 
 if TYPE_CHECKING:
     from tests.console.browser import Browser

@@ -14,8 +14,8 @@ from blumfeld.console.exports import as_shown, csv_line
 from blumfeld.console.schemas import MAX_UNKNOWN_IDS, Schema, Schemas
 from blumfeld.schemas.registry_client import RegistryClient
 from blumfeld.testing import Message
+from tests.console.console_client import ConsoleClient
 from tests.console.message_pages import url
-from tests.console.surfer import Surfer
 
 TEA = b"\0\0\0\0\7\6tea"
 
@@ -50,27 +50,27 @@ def test_cells(data, result, view, cell):
     assert b"".join(csv_line(record)).decode().endswith(f",0,0,{cell},{cell},\r\n")
 
 
-async def download(surfer, topic, **query):
+async def download(console_client, topic, **query):
     """Return the `value` column of a download."""
-    page = await surfer.get(f"/topics/{topic}/messages/download?{urlencode({'format': 'csv', **query})}")
+    page = await console_client.get(f"/topics/{topic}/messages/download?{urlencode({'format': 'csv', **query})}")
     return [row["value"] for row in csv.DictReader(io.StringIO(page.html, newline=""))]
 
 
 @pytest.mark.parametrize(("view", "expected"), [("", "tea"), ("text", "\6tea")])
-async def test_the_form_downloads_the_view_of_its_page(kafka, surfer, view, expected):
+async def test_the_form_downloads_the_view_of_its_page(kafka, console_client, view, expected):
     topic = kafka.topic()
     kafka.produce(topic, b"\6tea")
-    await surfer.console.schemas.put(topic, Schema("value", "avsc", '"string"'))
-    form = (await surfer.get(url(topic, **{"as": view}))).form("CSV")
+    await console_client.console.schemas.put(topic, Schema("value", "avsc", '"string"'))
+    form = (await console_client.get(url(topic, **{"as": view}))).form("CSV")
     fields = {field["name"]: field["value"] for field in form.select("input[type=hidden]")}
-    assert await download(surfer, topic, **fields) == [expected]
+    assert await download(console_client, topic, **fields) == [expected]
 
 
 async def test_an_unfiltered_download_does_not_need_the_registry(kafka, refusing_address):
     topic, schemas = kafka.topic(), Schemas(registry=RegistryClient(f"http://{refusing_address}"))
     kafka.produce(topic, TEA)
-    async with Surfer(kafka.bootstrap_servers, schemas=schemas) as surfer:
-        assert await download(surfer, topic, all=1) == [TEA.decode()]
+    async with ConsoleClient(kafka.bootstrap_servers, schemas=schemas) as console_client:
+        assert await download(console_client, topic, all=1) == [TEA.decode()]
 
 
 @pytest.mark.parametrize("search", ["", "value=tea"])
@@ -79,5 +79,5 @@ async def test_keys_that_resemble_schema_ids_do_not_hide_the_schema_of_a_value(k
     kafka_registry.register(f"{topic}-value", '"string"', "AVRO")
     keys = [(number << 40).to_bytes(8) for number in range(1, MAX_UNKNOWN_IDS + 2)]
     kafka.produce_messages(topic, [*(Message(None, key=key) for key in keys), Message("tea")])
-    async with Surfer(kafka.bootstrap_servers, schemas=schemas) as surfer:
-        assert (await download(surfer, topic, all=1, q=search))[-1:] == ["tea"]
+    async with ConsoleClient(kafka.bootstrap_servers, schemas=schemas) as console_client:
+        assert (await download(console_client, topic, all=1, q=search))[-1:] == ["tea"]

@@ -8,7 +8,7 @@ from blumfeld.console import events
 from blumfeld.console.events import summarize
 from blumfeld.control.endpoints import changes
 from blumfeld.testing.simulation import simulated
-from tests.console.surfer import Surfer
+from tests.console.console_client import ConsoleClient
 
 OFFLINE, ONLINE = ({"at_ms": 0, "broker": 2, "lives": lives} for lives in (False, True))
 
@@ -65,6 +65,6 @@ def test_a_failure_outlasts_the_changes_of_its_partitions(monkeypatch):
 async def test_the_page_of_an_offline_broker_says_so(world):
     await world.topic("orders", partitions=3)
     world.brokers[2].kill()
-    async with Surfer(world.bootstrap_servers, env=world.universe.host("console").env()) as surfer:
-        page = await surfer.until("/brokers/2", lambda page: "Broker 2 is offline." in page.main)
+    async with ConsoleClient(world.bootstrap_servers, env=world.universe.host("console").env()) as console_client:
+        page = await console_client.until("/brokers/2", lambda page: "Broker 2 is offline." in page.main)
         assert page.status == 200

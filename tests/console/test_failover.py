@@ -10,8 +10,8 @@ from blumfeld.client.admin.group_offsets import GroupOffsets, OffsetReset
 from blumfeld.console import visit
 from blumfeld.testing.simulation import simulated
 from tests.console.conftest import WAIT_S
+from tests.console.console_client import ConsoleClient
 from tests.console.page_paths import page_paths
-from tests.console.surfer import Surfer
 
 pytestmark = pytest.mark.slow
 
@@ -30,14 +30,16 @@ async def test_no_page_fails_during_a_slow_failover(world, monkeypatch, victim):
     env = world.universe.host("console").env()
     async with AsyncExitStack() as stack:
         # In a shared console, most pages would wait behind the others' requests until the failover is over.
-        surfers = [await stack.enter_async_context(Surfer(world.bootstrap_servers, env=env)) for _ in paths]
+        console_clients = [
+            await stack.enter_async_context(ConsoleClient(world.bootstrap_servers, env=env)) for _ in paths
+        ]
         offsets = [OffsetReset("orders", partition, -1, 0, 0) for partition in range(3)]
-        await GroupOffsets(surfers[0].console.cluster, "kitchen", "").reset(offsets)
+        await GroupOffsets(console_clients[0].console.cluster, "kitchen", "").reset(offsets)
 
         network = world.universe.network
         network.cut(*(broker.host.name for broker in world.brokers.values() if broker.id != victim))
         asyncio.get_running_loop().call_later(FAILOVER_DELAY_S, network.heal)
         world.brokers[victim].kill()
 
-        pages = dict(zip(paths, await asyncio.gather(*map(Surfer.get, surfers, paths)), strict=True))
+        pages = dict(zip(paths, await asyncio.gather(*map(ConsoleClient.get, console_clients, paths)), strict=True))
         assert {path: page.main for path, page in pages.items() if page.status >= 400} == {}

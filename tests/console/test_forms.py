@@ -11,7 +11,7 @@ from blumfeld.console.forms import Form
 from blumfeld.console.pages import faults
 from blumfeld.console.search import Search
 from tests.cli.shell import commit
-from tests.console.surfer import ORIGIN
+from tests.console.console_client import ORIGIN
 
 
 @pytest.mark.parametrize("text", ["1234567", "1,234,567", " 1 234 567 "])
@@ -28,11 +28,11 @@ def test_other_separators_are_refused(text):
         Search("t", {"partition": text})
 
 
-async def test_a_doubtful_form_changes_nothing(surfer, kafka):
+async def test_a_doubtful_form_changes_nothing(console_client, kafka):
     name, empty = kafka.topic(), kafka.topic()
     kafka.produce(name, "kept")
     commit(kafka.bootstrap_servers, name, name, 0)
-    token = (await surfer.get("/new-topic")).soup.select_one("[name=token]")["value"]
+    token = (await console_client.get("/new-topic")).soup.select_one("[name=token]")["value"]
     delete, produce = f"/groups/delete?id={name}", f"/topics/{name}/messages/new"
     for path, fields, reason in (
         (delete, {"topic": ""}, "is empty"),
@@ -48,7 +48,7 @@ async def test_a_doubtful_form_changes_nothing(surfer, kafka):
         (f"/topics/{name}/messages/schemas/forget", {"name": "x.avsc"}, "Nothing to remove"),
         (f"/config?of=topic&id={name}&name=retention.ms", {"value": "1", "for_all": "1"}, "Only a broker config"),
     ):
-        assert reason in (await surfer.post(path, {"token": token, **fields}, origin=ORIGIN)).text, path
+        assert reason in (await console_client.post(path, {"token": token, **fields}, origin=ORIGIN)).text, path
     assert kafka.committed(name) == {(name, 0): 0}
     assert kafka.offsets(name) == {0: 1}
 

@@ -20,8 +20,8 @@ from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeat
 from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest
 from blumfeld.testing import Cluster, Kafka, unique_name
 from tests.cli.shell import blumfeld, commit
+from tests.console.console_client import ConsoleClient, Page
 from tests.console.readers import reading
-from tests.console.surfer import Page, Surfer
 from tests.coordinator.group.streams.members import subtopology, topology
 from tests.helpers.raw import Raw
 from tests.helpers.share_queues import reject_one
@@ -39,22 +39,22 @@ def run(command: list[str]) -> str:
 
 @pytest.mark.slow
 async def test_share_group_links_to_its_dead_letters_and_they_link_to_the_originals(
-    surfer: Surfer, kafka: Kafka, request
+    console_client: ConsoleClient, kafka: Kafka, request
 ) -> None:
     topic, group, queue = reject_one(kafka, request)
-    page = await surfer.until(f"/groups/group?id={group}", lambda page: page.soup.select("#queue a"))
+    page = await console_client.until(f"/groups/group?id={group}", lambda page: page.soup.select("#queue a"))
     for address in (page.soup.select("#queue a")[0]["href"], f"/topics/{queue}/messages/0/0"):
-        page = await surfer.get(address)
+        page = await console_client.get(address)
         [origin] = page.soup.select(".origin")
         assert origin.get_text() == f"rejected {topic} 0/1"
     assert "tombstone" not in page.main
-    assert "poison" in (await surfer.get(origin.a["href"])).main
-    await surfer.send(await surfer.get(page.soup.find("a", string="Replay …")["href"]), "Replay")
+    assert "poison" in (await console_client.get(origin.a["href"])).main
+    await console_client.send(await console_client.get(page.soup.find("a", string="Replay …")["href"]), "Replay")
     assert [record.value for record in kafka.consume(topic)] == [b"fine", b"poison", b"poison"]
 
 
 @pytest.mark.slow
-async def test_groups_of_every_type_are_listed_and_described(surfer: Surfer, kafka: Kafka) -> None:
+async def test_groups_of_every_type_are_listed_and_described(console_client: ConsoleClient, kafka: Kafka) -> None:
     servers, prefix = kafka.bootstrap_servers, unique_name("kinds")
     topic = kafka.topic(partitions=3)
     kafka.produce(topic, "one", "two", partition=0)
@@ -85,13 +85,13 @@ async def test_groups_of_every_type_are_listed_and_described(surfer: Surfer, kaf
         def is_whole(page: Page) -> bool:
             return [row["members"] for row in page.rows()] == ["1", "1", "1", "0", "1"]
 
-        listed = await surfer.until(f"/groups?q={prefix}", is_whole)
+        listed = await console_client.until(f"/groups?q={prefix}", is_whole)
         kinds = ["classic", "consumer", "share", "offsets only", "streams"]
         assert [row["type"] for row in listed.rows()] == kinds
         assert [(row["lag"], row["state"]) for row in listed.rows()][3] == ("1", "Empty")
         for kind in ("classic", "consumer"):
             url = f"/groups/group?id={prefix}-{kind}"
-            page = await surfer.until(url, lambda page: f"{topic} 0–2" in page.main)
+            page = await console_client.until(url, lambda page: f"{topic} 0–2" in page.main)
             (member,) = page.rows("members")
             assert (member["client"], member["host"], member["assignment"]) == ("ada", "127.0.0.1", f"{topic} 0–2")
             assert [(row["committed offset"], row["lag"], row["consumer"]) for row in page.rows("partitions")] == [
@@ -100,27 +100,29 @@ async def test_groups_of_every_type_are_listed_and_described(surfer: Surfer, kaf
                 ("–", "–", "ada"),
             ]
         for kind in ("share", "streams", "simple"):
-            page = await surfer.get(f"/groups/group?id={prefix}-{kind}")
+            page = await console_client.get(f"/groups/group?id={prefix}-{kind}")
             assert (page.status, page.soup.h1.get_text()) == (200, f"{prefix}-{kind}")
-        assert (await surfer.get(f"/groups/configs?id={prefix}-consumer&q=session")).rows()
-        readers = (await surfer.get(f"/topics/{topic}/groups")).rows()
+        assert (await console_client.get(f"/groups/configs?id={prefix}-consumer&q=session")).rows()
+        readers = (await console_client.get(f"/topics/{topic}/groups")).rows()
         assert (readers[0]["group"], readers[0]["lag"]) == (f"{prefix}-simple", "1")
 
         # A removed librdkafka member rejoins with a new member ID.
-        page = await surfer.get(f"/groups/group?id={prefix}-classic")
+        page = await console_client.get(f"/groups/group?id={prefix}-classic")
         member = page.rows("members")[0]["member"]
-        farewell = await surfer.get(f"/groups/member?id={prefix}-classic&member={member}")
+        farewell = await console_client.get(f"/groups/member?id={prefix}-classic&member={member}")
         assert farewell.command[1:5] == ["groups", f"{prefix}-classic", "--remove-member", member]
-        assert f"Removed {member} from the group." in (await surfer.send(farewell, "Remove member")).main
-        await surfer.until(
+        assert f"Removed {member} from the group." in (await console_client.send(farewell, "Remove member")).main
+        await console_client.until(
             f"/groups/group?id={prefix}-classic", lambda page: page.rows("members") and member not in page.main
         )
-    assert (await surfer.get("/groups/group?id=nobody")).status == 404
-    assert (await surfer.get("/groups/group")).status == 400
+    assert (await console_client.get("/groups/group?id=nobody")).status == 404
+    assert (await console_client.get("/groups/group")).status == 400
 
 
 @pytest.mark.slow
-async def test_offsets_are_reset_as_previewed_and_the_group_is_deleted(surfer: Surfer, kafka: Kafka) -> None:
+async def test_offsets_are_reset_as_previewed_and_the_group_is_deleted(
+    console_client: ConsoleClient, kafka: Kafka
+) -> None:
     servers, group = kafka.bootstrap_servers, unique_name("a group, <b>said</b> so")
     topic, other = kafka.topic(partitions=2), kafka.topic()
     ago = round((time.time() - AN_HOUR_S) * 1000)
@@ -129,19 +131,19 @@ async def test_offsets_are_reset_as_previewed_and_the_group_is_deleted(surfer: S
     commit(servers, group, topic, 2)
     commit(servers, group, other, 0)
     home = url("groups", "group", id=group)
-    page = await surfer.get(home)
+    page = await console_client.get(home)
     assert not page.soup.select("main b")
     row = next(row for row in page.rows("partitions") if row["topic"] == topic)
     assert (row["committed offset"], row["end offset"], row["lag"], row["time lag"]) == ("2", "5", "3", "1 h")
     link = page.soup.select_one(f"td[data-title=action] a[href*='{topic}']")["href"]
-    form = await surfer.get(link)  # prefilled with the partition
-    shown = await surfer.send(form, "Preview", value="4")
+    form = await console_client.get(link)  # prefilled with the partition
+    shown = await console_client.send(form, "Preview", value="4")
     assert [(row["current offset"], row["new offset"], row["new lag"]) for row in shown.rows("main")] == [
         ("2", "4", "1")
     ]
     assert kafka.committed(group)[topic, 0] == 2
     same = shown.command
-    done = await surfer.send(shown, "Apply")
+    done = await console_client.send(shown, "Apply")
     assert (done.url, kafka.committed(group)[topic, 0]) == (home, 4)
     commit(servers, group, topic, 1)
     run(same)
@@ -153,34 +155,34 @@ async def test_offsets_are_reset_as_previewed_and_the_group_is_deleted(surfer: S
         ({"to": "earliest", "places": f"{topic}:9"}, "has no partition 9"),
         ({"to": "shift", "value": "1", "places": f"{topic}:1"}, "cannot shift"),
     ):
-        refused = await surfer.send(form, "Preview", **fields)
+        refused = await console_client.send(form, "Preview", **fields)
         assert refused.status >= 400
         assert complaint in refused.main
         typed = refused.form("Preview").select_one("option[selected]")
         assert typed["value"] == fields["to"]
     with reading(servers, group, topic):
-        await surfer.until(home, lambda page: page.rows("members"))
+        await console_client.until(home, lambda page: page.rows("members"))
         for page in (
-            await surfer.send(form, "Preview"),
-            await surfer.send(shown, "Apply"),
-            await surfer.send(await surfer.get(f"/groups/delete?{home.partition('?')[2]}"), "Delete"),
+            await console_client.send(form, "Preview"),
+            await console_client.send(shown, "Apply"),
+            await console_client.send(await console_client.get(f"/groups/delete?{home.partition('?')[2]}"), "Delete"),
         ):
             assert page.status == 409
             assert "must be inactive for this operation" in page.main
         assert kafka.committed(group)[topic, 0] == 4
-    farewell = await surfer.get(f"/groups/delete?{home.partition('?')[2]}")
-    less = await surfer.send(farewell, "Remove offsets", topic=other)
+    farewell = await console_client.get(f"/groups/delete?{home.partition('?')[2]}")
+    less = await console_client.send(farewell, "Remove offsets", topic=other)
     assert f"for {other}." in less.main
     assert kafka.committed(group) == {(topic, 0): 4}
-    assert "Deleted group" in (await surfer.send(farewell, "Delete")).main
-    assert (await surfer.get(home)).status == 404
+    assert "Deleted group" in (await console_client.send(farewell, "Delete")).main
+    assert (await console_client.get(home)).status == 404
 
 
 async def test_read_only_console_shows_groups_without_actions(
     kafka_broker: Cluster, kafka: Kafka, kafka_group: str
 ) -> None:
     commit(kafka.bootstrap_servers, kafka_group, kafka.topic(), 0)
-    async with Surfer(kafka_broker.bootstrap_servers, is_read_only=True) as reader:
+    async with ConsoleClient(kafka_broker.bootstrap_servers, is_read_only=True) as reader:
         for path in ("group", "reset", "delete", "configs"):
             page = await reader.get(f"/groups/{path}?id={kafka_group}")
             assert page.status == 200

@@ -13,7 +13,7 @@ from blumfeld.control.injection.fault_injector import FaultInjector
 from blumfeld.launch.settings.planning import StartOptions
 from blumfeld.launch.settings.resolution import resolve
 from blumfeld.node.server import Node
-from tests.console.surfer import Surfer
+from tests.console.console_client import ConsoleClient
 from tests.helpers.waiting import until
 
 
@@ -44,13 +44,16 @@ async def test_only_reading_endpoints_are_served_and_only_with_the_secret():
 async def test_requests_are_logged_only_while_the_clients_page_is_in_use(monkeypatch):
     is_logging = []
     monkeypatch.setattr(FaultInjector, "_update_middleware", lambda self: is_logging.append(self._log is not None))
-    async with inspected() as (servers, url), Surfer(servers, inspection=Controls(lambda: {1: url})) as surfer:
-        assert (await surfer.get("/brokers")).status == 200
+    async with (
+        inspected() as (servers, url),
+        ConsoleClient(servers, inspection=Controls(lambda: {1: url})) as console_client,
+    ):
+        assert (await console_client.get("/brokers")).status == 200
         assert is_logging == []
-        await surfer.get("/clients")
+        await console_client.get("/clients")
         assert is_logging == [True]
         monkeypatch.setattr(inspection_port, "LOG_IDLE_S", 0)
-        await surfer.console.inspection.ask(1, "requests")
+        await console_client.console.inspection.ask(1, "requests")
         await until(lambda: False in is_logging, "request logging stops")
 
 
@@ -60,7 +63,10 @@ async def test_clients_are_shown_only_to_a_user_who_may_describe_the_cluster(sup
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         f"super.users=User:{super_user}",
     )
-    async with inspected(*settings) as (servers, url), Surfer(servers, inspection=Controls(lambda: {1: url})) as surfer:
-        page = await surfer.get("/clients")
+    async with (
+        inspected(*settings) as (servers, url),
+        ConsoleClient(servers, inspection=Controls(lambda: {1: url})) as console_client,
+    ):
+        page = await console_client.get("/clients")
         assert ("needs the Describe operation on the cluster" in page.main) == (super_user == "admin")
         assert bool(page.soup.select("#table")) == (super_user == "ANONYMOUS")

@@ -14,7 +14,7 @@ import pytest
 
 from blumfeld.console.pages import pages
 from blumfeld.rpc.node_client import NodeClient
-from tests.console.surfer import Surfer
+from tests.console.console_client import ConsoleClient
 from tests.helpers.outages import HEALTHY, outage
 
 ROWS = {
@@ -49,12 +49,14 @@ def test_a_request_that_is_cancelled_at_any_step_gets_no_complete_response(clust
 
     async def browse():
         nonlocal remaining, request
-        async with Surfer(cluster.servers, env=cluster.env) as surfer:
-            page = await surfer.get(url)
+        async with ConsoleClient(cluster.servers, env=cluster.env) as console_client:
+            page = await console_client.get(url)
             for step in count(1):
                 remaining = step
                 fields = {name: value.format(step) for name, value in (ROWS[url] or {}).items()}
-                request = asyncio.create_task(surfer.send(page, "", **fields) if fields else surfer.get(url))
+                request = asyncio.create_task(
+                    console_client.send(page, "", **fields) if fields else console_client.get(url)
+                )
                 await asyncio.wait([request])
                 if remaining > 0:
                     break

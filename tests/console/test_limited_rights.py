@@ -11,7 +11,7 @@ from blumfeld.client.admin.transactions import HANGING_AFTER_MS
 from blumfeld.client.errors import check
 from blumfeld.console.pages import pages
 from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
-from tests.console.surfer import ORIGIN, Surfer
+from tests.console.console_client import ORIGIN, ConsoleClient
 from tests.helpers.limited_rights import DEVELOPER, OPERATOR, limited_rights
 from tests.helpers.outages import HEALTHY, outage
 
@@ -98,10 +98,10 @@ def visit(cluster, user, browse):
     """Run `browse` with a console whose overview has been refreshed, and return its result."""
 
     async def session():
-        async with Surfer(cluster.servers, env=cluster.envs[user]) as surfer:
-            await surfer.get("/topics")
+        async with ConsoleClient(cluster.servers, env=cluster.envs[user]) as console_client:
+            await console_client.get("/topics")
             await asyncio.sleep(2)
-            return await browse(surfer)
+            return await browse(console_client)
 
     return cluster.universe.run(session(), on=user)
 
@@ -132,13 +132,13 @@ def test_every_route_has_a_row():
 
 @pytest.mark.parametrize("user", TABLE)
 def test_a_page_names_what_the_user_may_not_see_or_do(user):
-    async def browse(surfer):
-        token = (await surfer.get("/new-topic")).soup.select_one("[name=token]")["value"]
+    async def browse(console_client):
+        token = (await console_client.get("/new-topic")).soup.select_one("[name=token]")["value"]
         wrong = []
         for row, (status, text) in TABLE[user].items():
             method, url, *fields = row.replace("$producer", cluster.hidden_producer).split()
             form = dict(field.split("=") for field in fields) | {"token": token}
-            page = await (surfer.get(url) if method == "GET" else surfer.post(url, form, origin=ORIGIN))
+            page = await (console_client.get(url) if method == "GET" else console_client.post(url, form, origin=ORIGIN))
             if page.status != status or text not in page.text:
                 wrong.append(f"{row}: {page.status} {page.main}")
         assert not wrong, "\n".join(wrong)
@@ -151,7 +151,7 @@ def test_a_group_that_reads_a_hidden_topic_is_not_caught_up():
     with limited_rights() as cluster:
         cluster.universe.run(GroupOffsets(cluster.client, "pay-live", "").reset([OffsetReset("pay", 0, -1, 10, 0)]))
         cluster.universe.run(join(cluster.client, "pay-live", ["pay", "hr"]))
-        page = visit(cluster, OPERATOR, lambda surfer: surfer.get("/groups"))
+        page = visit(cluster, OPERATOR, lambda console_client: console_client.get("/groups"))
     rows = {row["group"]: row for row in page.rows()}
     assert rows["pay-app"]["progress"] == "behind"
     assert rows["pay-blind"]["progress"] == "no visible offsets"
@@ -161,12 +161,12 @@ def test_a_group_that_reads_a_hidden_topic_is_not_caught_up():
 
 
 def test_a_classic_group_that_reads_a_hidden_topic_is_not_caught_up():
-    async def browse(surfer):
-        listing = await surfer.get("/groups")
+    async def browse(console_client):
+        listing = await console_client.get("/groups")
         progress = {row["group"]: row["progress"] for row in listing.rows()}
         assert progress["pay-live"] == "backlog unknown"
         assert progress["pay-blind"] == "no visible offsets"
-        for page in listing, await surfer.get("/groups/group?id=pay-live"):
+        for page in listing, await console_client.get("/groups/group?id=pay-live"):
             assert "the offsets of group pay-live in hr" in page.text
 
     with limited_rights() as cluster:
@@ -180,10 +180,10 @@ def test_a_classic_group_that_reads_a_hidden_topic_is_not_caught_up():
 def test_without_an_authorizer_no_offsets_are_hidden():
     async def browse():
         await join(cluster.client, "idle", ["missing"])
-        async with Surfer(cluster.servers, env=cluster.env) as surfer:
-            await surfer.get("/groups")
+        async with ConsoleClient(cluster.servers, env=cluster.env) as console_client:
+            await console_client.get("/groups")
             await asyncio.sleep(2)
-            return {row["group"]: row["progress"] for row in (await surfer.get("/groups")).rows()}
+            return {row["group"]: row["progress"] for row in (await console_client.get("/groups")).rows()}
 
     with outage(HEALTHY) as cluster:
         assert cluster.universe.run(browse())["idle"] == "caught up"
@@ -191,14 +191,14 @@ def test_without_an_authorizer_no_offsets_are_hidden():
 
 @pytest.mark.parametrize("is_old", [False, True])
 def test_a_transaction_with_a_hidden_id_has_a_command_instead_of_a_button(is_old):
-    async def browse(surfer):
-        page = await surfer.get(UNLISTED.replace("$producer", cluster.hidden_producer))
+    async def browse(console_client):
+        page = await console_client.get(UNLISTED.replace("$producer", cluster.hidden_producer))
         assert not page.soup.select("#abort form")
         assert page.command[1:4] == ["transactions", cluster.hidden_producer, "--abort"]
-        for each in page, await surfer.get("/groups/group?id=pay-live"):
+        for each in page, await console_client.get("/groups/group?id=pay-live"):
             assert "may be live" in each.main
             assert ("hanging" in each.main.lower()) == is_old
-        assert (await surfer.get("/transactions/transaction?id=pay-tx")).soup.select("#abort form")
+        assert (await console_client.get("/transactions/transaction?id=pay-tx")).soup.select("#abort form")
 
     with limited_rights(HANGING_AFTER_MS if is_old else 0) as cluster:
         cluster.universe.run(GroupOffsets(cluster.client, "pay-live", "").reset([OffsetReset("ledger", 0, -1, 0, 0)]))

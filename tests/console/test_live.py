@@ -9,7 +9,7 @@ import pytest
 from blumfeld.console.control import Controls
 from blumfeld.console.events import describe_change
 from blumfeld.testing import Cluster
-from tests.console.surfer import Surfer
+from tests.console.console_client import ConsoleClient
 
 
 def change(leader: int, isr: list[int], before: tuple[int, list[int]]) -> dict[str, Any]:
@@ -44,22 +44,24 @@ async def test_replicas_page_shows_leader_failover() -> None:
         for partition in range(3):
             kafka.produce("orders", "a", "b", partition=partition)
         controls = Controls(lambda: {each.id: str(each.control.url) for each in cluster.brokers.values()})
-        async with Surfer(cluster.bootstrap_servers, controls=controls) as surfer:
-            await surfer.get("/brokers")
-            page = await surfer.until(
+        async with ConsoleClient(cluster.bootstrap_servers, controls=controls) as console_client:
+            await console_client.get("/brokers")
+            page = await console_client.until(
                 "/topics/orders/replicas", lambda page: {row["high watermark"] for row in page.rows()} == {"2"}
             )
             for row in page.rows():
                 ends = sorted(row[f"broker {broker}"] for broker in (1, 2, 3))
                 assert ends == ["○ in sync, end offset 2", "○ in sync, end offset 2", "● leader, end offset 2"]
             cluster.brokers[3].kill()
-            await surfer.until("/topics/orders/replicas", lambda page: "previously broker 3" in page.main)
-            await surfer.until("/topics/orders/replicas", lambda page: page.main.count("no longer in sync") == 3)
+            await console_client.until("/topics/orders/replicas", lambda page: "previously broker 3" in page.main)
+            await console_client.until(
+                "/topics/orders/replicas", lambda page: page.main.count("no longer in sync") == 3
+            )
             # The table may come from a broker that applies the change later than the broker that reports the events.
-            await surfer.until(
+            await console_client.until(
                 "/topics/orders/replicas", lambda page: {row["broker 3"] for row in page.rows()} == {"✕ offline"}
             )
-            await surfer.until("/brokers", lambda page: "Broker 3 is offline." in page.main)
-            page = await surfer.send(await surfer.get("/faults"), "Freeze clock")
+            await console_client.until("/brokers", lambda page: "Broker 3 is offline." in page.main)
+            page = await console_client.send(await console_client.get("/faults"), "Freeze clock")
             assert "applied only on node(s) 1, 2" in page.main
-            assert (await surfer.get("/faults")).main.count("(frozen)") == 2
+            assert (await console_client.get("/faults")).main.count("(frozen)") == 2

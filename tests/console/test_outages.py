@@ -8,7 +8,7 @@ import re
 import pytest
 
 from blumfeld.console.pages import pages
-from tests.console.surfer import Surfer
+from tests.console.console_client import ConsoleClient
 from tests.helpers.outages import (
     DELETED_TOPIC,
     HEALTHY,
@@ -78,10 +78,10 @@ def visit(cluster, browse):
     """Run `browse` with a console whose overview has been refreshed, and return its result."""
 
     async def session():
-        async with Surfer(cluster.servers, env=cluster.env) as surfer:
-            await surfer.get("/topics")
+        async with ConsoleClient(cluster.servers, env=cluster.env) as console_client:
+            await console_client.get("/topics")
             await asyncio.sleep(10)
-            return await browse(surfer)
+            return await browse(console_client)
 
     return cluster.universe.run(session())
 
@@ -95,10 +95,10 @@ def test_every_page_is_classified():
 
 @pytest.mark.parametrize("state", TIERED_STATES)
 def test_a_page_is_complete_or_names_its_gaps(state):
-    async def browse(surfer):
+    async def browse(console_client):
         for url, gaps in GAPS.items():
             started = cluster.universe.now
-            page = await surfer.get(url)
+            page = await console_client.get(url)
             assert (page.status, cluster.universe.now - started < MAX_WAIT_S) == (200, True), (url, page.main)
             notices = " ".join(notice.get_text() for notice in page.soup.select("main .notice"))
             assert gaps[state] in notices if state in gaps else "Cannot read" not in notices, (url, notices)
@@ -109,38 +109,38 @@ def test_a_page_is_complete_or_names_its_gaps(state):
 
 
 def test_a_lag_that_was_known_becomes_unknown():
-    async def lags(surfer):
-        rows = (await surfer.get("/groups")).rows()
+    async def lags(console_client):
+        rows = (await console_client.get("/groups")).rows()
         return {row["group"]: (row["lag"], row["progress"]) for row in rows if row["group"] != "archiver"}
 
-    async def browse(surfer):
-        before = await lags(surfer)
+    async def browse(console_client):
+        before = await lags(console_client)
         assert (before["reader"], before["worker"]) == (("9", "behind"), ("21", "behind"))
         cluster.cluster.nodes[3].kill()
         for _ in range(6):
             await asyncio.sleep(5)
-            after = await lags(surfer)
+            after = await lags(console_client)
         assert after == before | dict.fromkeys(("reader", "worker"), ("–", "lag unknown"))
-        page = await surfer.get("/groups/group?id=reader")
+        page = await console_client.get("/groups/group?id=reader")
         assert "lag unknown progress lag unknown" in page.main
         assert [row["state"] for row in page.rows("partitions")] == ["caught up", "lag unknown"]
-        assert {lag for _, lag in surfer.console.overview.history.samples("reader")} <= {9}
-        (notes,) = [row for row in (await surfer.get("/topics")).rows() if row["topic"] == "notes"]
+        assert {lag for _, lag in console_client.console.overview.history.samples("reader")} <= {9}
+        (notes,) = [row for row in (await console_client.get("/topics")).rows() if row["topic"] == "notes"]
         assert [notes[column] for column in ("records", "size", "lag")] == ["–"] * 3
-        assert "An unknown number of records" in (await surfer.get("/topics/notes/delete")).main
+        assert "An unknown number of records" in (await console_client.get("/topics/notes/delete")).main
 
     with outage(HEALTHY) as cluster:
         visit(cluster, browse)
 
 
 def test_a_missing_coordinator_gives_no_verdict():
-    async def browse(surfer):
-        page = await surfer.get("/groups/group?id=billing-3")
+    async def browse(console_client):
+        page = await console_client.get("/groups/group?id=billing-3")
         assert page.status == 503
         assert "at least 5 groups" in page.text
-        (old,) = [row for row in (await surfer.get("/topics")).rows() if row["topic"] == "old"]
+        (old,) = [row for row in (await console_client.get("/topics")).rows() if row["topic"] == "old"]
         assert (old["lag"], old["progress"]) == ("–", "lag unknown")
-        page = await surfer.send(await surfer.get("/transactions"), "Find hanging transactions")
+        page = await console_client.send(await console_client.get("/transactions"), "Find hanging transactions")
         assert "the search is incomplete" in page.main
         assert TRANSACTIONS in page.main
 
@@ -150,12 +150,12 @@ def test_a_missing_coordinator_gives_no_verdict():
 
 def test_a_dead_broker_is_not_online_without_a_controller():
     with outage(NO_CONTROLLER) as cluster:
-        page = visit(cluster, lambda surfer: surfer.get("/brokers"))
+        page = visit(cluster, lambda console_client: console_client.get("/brokers"))
     assert [row["state"] for row in page.rows("brokers")] == ["online", "no response", "offline"]
     assert "broker 2 does not respond" in page.text
 
 
 def test_the_status_line_says_how_many_partitions_are_internal():
     with outage(NO_COORDINATOR) as cluster:
-        page = visit(cluster, lambda surfer: surfer.get("/topics"))
+        page = visit(cluster, lambda console_client: console_client.get("/topics"))
     assert "3 partitions without a leader (2 internal) 7 partitions under-replicated (3 internal)" in page.text

@@ -15,7 +15,7 @@ from blumfeld.console.pages import faults
 from blumfeld.console.pages.group import MAX_TOPICS, ranges
 from blumfeld.testing import Kafka, unique_name
 from tests.cli.shell import commit
-from tests.console.surfer import Surfer
+from tests.console.console_client import ConsoleClient
 
 
 @pytest.mark.parametrize(
@@ -55,32 +55,32 @@ async def test_brokers_on_which_a_fault_was_added(nodes: list[int], text: str) -
     ],
 )
 async def test_delete_and_purge_confirmations(
-    surfer: Surfer, kafka: Kafka, count: int, deleted: str, losing: str, behind: str
+    console_client: ConsoleClient, kafka: Kafka, count: int, deleted: str, losing: str, behind: str
 ) -> None:
     name = kafka.topic()
     kafka.produce(name, *["a"] * count)
     for _ in range(count):
         commit(kafka.bootstrap_servers, unique_name("group"), name, 0)
-    page = await surfer.until(
+    page = await console_client.until(
         f"/topics/{name}/delete", lambda page: f"{count} record" in page.main and page.main.count("group-") == count
     )
     assert deleted in page.main
     assert losing in page.main
-    page = await surfer.until(f"/topics/{name}/purge", lambda page: page.main.count("group-") == count)
+    page = await console_client.until(f"/topics/{name}/purge", lambda page: page.main.count("group-") == count)
     assert behind in page.main
 
 
-async def test_one_topic_that_the_group_delete_page_does_not_list(surfer: Surfer, kafka: Kafka) -> None:
+async def test_one_topic_that_the_group_delete_page_does_not_list(console_client: ConsoleClient, kafka: Kafka) -> None:
     group = unique_name("group")
     for _ in range(11):
         commit(kafka.bootstrap_servers, group, kafka.topic(), 0)
-    assert "and 1 more topic." in (await surfer.get(f"/groups/delete?id={group}")).main
+    assert "and 1 more topic." in (await console_client.get(f"/groups/delete?id={group}")).main
 
 
 @pytest.mark.parametrize(
     ("attribute", "text"),
     [("leaderless", "1 partition without a leader"), ("under_replicated", "1 partition under-replicated")],
 )
-async def test_one_unhealthy_partition_in_the_header(surfer: Surfer, attribute: str, text: str) -> None:
+async def test_one_unhealthy_partition_in_the_header(console_client: ConsoleClient, attribute: str, text: str) -> None:
     with patch.object(Overview, attribute, PropertyMock(return_value=1), create=True):
-        assert text in (await surfer.until("/topics", lambda page: "updated" in page.text)).text
+        assert text in (await console_client.until("/topics", lambda page: "updated" in page.text)).text

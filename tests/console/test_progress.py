@@ -17,8 +17,8 @@ from blumfeld.env.environment import Env
 from blumfeld.testing import unique_name
 from blumfeld.testing.simulation import simulated
 from tests.console.browser import LOOK, WINDOWS
+from tests.console.console_client import ConsoleClient
 from tests.console.readers import reading
-from tests.console.surfer import Surfer
 
 pytestmark = pytest.mark.slow
 
@@ -47,8 +47,8 @@ async def test_only_the_observed_time_without_progress_is_reported(world):
         await world.produce("orders", "0", "1", "2", "3", key=key)
     await commit(env, servers, "billing", "orders", {0: 1, 1: 1, 2: 4})
     await asyncio.sleep(91)  # the trouble begins before anybody opens the console
-    async with Surfer(servers, env=env) as surfer:
-        page = await surfer.get(HOME)
+    async with ConsoleClient(servers, env=env) as console_client:
+        page = await console_client.get(HOME)
         assert states(page) == ["behind", "behind", "caught up"]
         [notice] = notices(page)
         assert notice.startswith("The group has no active members")
@@ -56,90 +56,96 @@ async def test_only_the_observed_time_without_progress_is_reported(world):
         assert "no progress" not in page.main
 
         await asyncio.sleep(65)  # Kafka Connect's commit interval has only just passed
-        assert "no progress" not in (await surfer.get(HOME)).main
+        assert "no progress" not in (await console_client.get(HOME)).main
 
         await asyncio.sleep(26)
         await commit(env, servers, "billing", "orders", {0: 2, 1: 1})
         await world.produce("orders", "new", key="d")  # partition 2 was idle until now, which is no stall
-        page = await surfer.get(HOME)
+        page = await console_client.get(HOME)
         assert states(page) == ["behind", "no progress for 1 min", "behind"]
         [notice] = page.soup.select("#why .notice")
         assert notice["class"] == ["notice", "warn"]
-        assert (await surfer.get(notice.a["href"])).url == "/topics/orders/messages/0/2"
+        assert (await console_client.get(notice.a["href"])).url == "/topics/orders/messages/0/2"
         for path in ("/groups", "/topics", "/topics/orders/groups"):
-            assert [row["progress"] for row in (await surfer.get(path)).rows()] == ["no progress for 1 min"]
+            assert [row["progress"] for row in (await console_client.get(path)).rows()] == ["no progress for 1 min"]
         link = page.soup.select("td[data-title='committed offset'] a")[1]["href"]
-        assert (await surfer.get(link)).url == "/topics/orders/messages/1/1"
+        assert (await console_client.get(link)).url == "/topics/orders/messages/1/1"
 
         await commit(env, servers, "billing", "orders", {0: 4, 1: 2})
         await asyncio.sleep(11)
-        page = await surfer.get(HOME)
+        page = await console_client.get(HOME)
         assert "no progress" not in page.main
 
 
-async def test_a_group_with_members_is_offered_to_skip_its_blocking_record(surfer, kafka, kafka_group, monkeypatch):
+async def test_a_group_with_members_is_offered_to_skip_its_blocking_record(
+    console_client, kafka, kafka_group, monkeypatch
+):
     topic, home = kafka.topic(), url("groups", "group", id=kafka_group)
     kafka.produce(topic, "good", "poison", timestamp=int(time.time() - 700) * 1000)
     await commit(Env.real(), kafka.bootstrap_servers, kafka_group, topic, {0: 1})
     with reading(kafka.bootstrap_servers, kafka_group, topic, **{"group.protocol": "consumer"}):
-        await surfer.until(home, lambda page: "a consumer may be stuck" in page.main)
+        await console_client.until(home, lambda page: "a consumer may be stuck" in page.main)
         monkeypatch.setattr(progress.Progress, "has_moved", lambda *_: True)
-        assert notices(await surfer.get(home)) == []
+        assert notices(await console_client.get(home)) == []
         monkeypatch.setattr(progress.Progress, "stalled_s", lambda *_: 660)
-        [banner] = (await surfer.get(home)).soup.select("#why .notice.bad")
+        [banner] = (await console_client.get(home)).soup.select("#why .notice.bad")
     assert banner.get_text().startswith(f"{topic}-0 has made no progress for at least 11 min")
-    assert "skip=1" in (await surfer.get(banner.select("a")[-1]["href"])).url
+    assert "skip=1" in (await console_client.get(banner.select("a")[-1]["href"])).url
 
 
 async def test_transaction_marker_is_no_stall_and_is_not_skipped_in_place_of_a_record(
-    surfer, kafka, kafka_group, monkeypatch
+    console_client, kafka, kafka_group, monkeypatch
 ):
     monkeypatch.setattr(progress, "STALL_S", 1e-9)
     topic, home = kafka.topic(), url("groups", "group", id=kafka_group)
     with kafka.transaction() as transaction:
         transaction.produce(topic, "read")
     await commit(Env.real(), kafka.bootstrap_servers, kafka_group, topic, {0: 1})
-    await surfer.until(home, lambda page: states(page) == ["only transaction markers"])
+    await console_client.until(home, lambda page: states(page) == ["only transaction markers"])
     for _ in range(3):
-        surfer.console.overview.invalidate()
-        page = await surfer.get(home)
+        console_client.console.overview.invalidate()
+        page = await console_client.get(home)
     assert "no progress" not in page.main
     link = url("groups", "record", id=kafka_group, topic=topic, partition=0, offset=1)
-    assert f"There is no record in {topic}-0 from offset 1 on" in (await surfer.get(link)).main
+    assert f"There is no record in {topic}-0 from offset 1 on" in (await console_client.get(link)).main
 
     kafka.produce(topic, "poison", "good")
-    page = await surfer.until(home, lambda page: states(page)[0].startswith("no progress"))
-    assert "poison" in (await surfer.get(page.soup.select_one("td[data-title='committed offset'] a")["href"])).main
+    page = await console_client.until(home, lambda page: states(page)[0].startswith("no progress"))
+    assert (
+        "poison" in (await console_client.get(page.soup.select_one("td[data-title='committed offset'] a")["href"])).main
+    )
     skip = page.soup.select_one("td[data-title=action] a")["href"]
-    form = await surfer.get(skip)
-    refused = await surfer.send(form, "Preview", value="x")
+    form = await console_client.get(skip)
+    refused = await console_client.send(form, "Preview", value="x")
     for each in (form, refused):
-        assert "poison" in (await surfer.get(each.soup.select_one("p.text a")["href"])).main
-    further = (await surfer.send(form, "Preview", value="9")).main
+        assert "poison" in (await console_client.get(each.soup.select_one("p.text a")["href"])).main
+    further = (await console_client.send(form, "Preview", value="9")).main
     for text in ("its end offset 4 is used", "skips 3 offsets, 1 to 3", "value poison", "value good", "later record"):
         assert text in further
-    preview = await surfer.send(form, "Preview")
+    preview = await console_client.send(form, "Preview")
     assert "first uncommitted record is at offset 2" in preview.main
     assert "value good" not in preview.main
-    await surfer.send(preview, "Apply")
+    await console_client.send(preview, "Apply")
     assert kafka.committed(kafka_group) == {(topic, 0): 3}
 
 
-async def test_records_in_a_partition_without_a_commit_are_reported(surfer, kafka, kafka_group):
+async def test_records_in_a_partition_without_a_commit_are_reported(console_client, kafka, kafka_group):
     topic, other = kafka.topic(partitions=3), kafka.topic()
     kafka.produce(topic, "a", "b", "c", partition=1)
     kafka.produce(other, "d")
     await commit(Env.real(), kafka.bootstrap_servers, kafka_group, topic, {0: 0})
-    page = await surfer.get(url("groups", "group", id=kafka_group))
+    page = await console_client.get(url("groups", "group", id=kafka_group))
     assert states(page) == ["caught up", "3 never committed", "–"]
     assert notices(page) == ["The lag omits 1 partition without a committed offset (backlog: 3)."]
-    assert (await surfer.get(page.soup.select_one("td[data-title=state] a")["href"])).url.endswith("/messages/1/0")
+    assert (await console_client.get(page.soup.select_one("td[data-title=state] a")["href"])).url.endswith(
+        "/messages/1/0"
+    )
     for path in (f"/groups?q={kafka_group}", f"/topics?q={topic}", f"/topics/{topic}/groups"):
-        assert [(row["lag"], row["progress"]) for row in (await surfer.get(path)).rows()] == [
+        assert [(row["lag"], row["progress"]) for row in (await console_client.get(path)).rows()] == [
             ("0", "3 never committed")
         ]
     with reading(kafka.bootstrap_servers, unique_name("new"), other, **{"group.protocol": "consumer"}):
-        page = await surfer.until(f"/topics/{other}/groups", lambda page: page.rows())
+        page = await console_client.until(f"/topics/{other}/groups", lambda page: page.rows())
     assert page.rows()[0]["progress"] == "1 never committed"
 
 
@@ -172,10 +178,12 @@ async def test_blocking_record_is_found_and_skipped_in_a_browser(browser, kafka,
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
-async def test_a_refresh_of_the_groups_needs_no_request_for_a_single_group(surfer, kafka, monkeypatch, protocol):
-    topic, name, overview = kafka.topic(), unique_name("new"), surfer.console.overview
+async def test_a_refresh_of_the_groups_needs_no_request_for_a_single_group(
+    console_client, kafka, monkeypatch, protocol
+):
+    topic, name, overview = kafka.topic(), unique_name("new"), console_client.console.overview
     with reading(kafka.bootstrap_servers, name, topic, **{"group.protocol": protocol}):
-        await surfer.until(f"/topics/{topic}/groups", lambda page: page.rows())
+        await console_client.until(f"/topics/{topic}/groups", lambda page: page.rows())
         monkeypatch.setattr(overview._batch_client, "coordinator", None)
         monkeypatch.setattr(Groups, "all_committed", None)
         await overview._refresh_groups()

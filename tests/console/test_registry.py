@@ -14,8 +14,8 @@ from blumfeld.schemas.registry_client import RegistryClient
 from blumfeld.schemas.serde import Serde
 from blumfeld.testing import Kafka, unique_name
 from tests.console.browser import LOOK, WINDOWS
+from tests.console.console_client import ConsoleClient, site_of
 from tests.console.message_pages import url, values
-from tests.console.surfer import Surfer, site_of
 from tests.schemas.registry_fixture import registry_fixture  # noqa: F401
 from tests.schemas.samples import ORDERS, SAMPLES
 
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
 FIRST, SECOND = (json.dumps(order, ensure_ascii=False) for order in ORDERS)
 
 
-def console(kafka: Kafka, registry: RegistryClient, **options: bool) -> Surfer:
-    return Surfer(kafka.bootstrap_servers, schemas=Schemas(registry=registry), **options)
+def console(kafka: Kafka, registry: RegistryClient, **options: bool) -> ConsoleClient:
+    return ConsoleClient(kafka.bootstrap_servers, schemas=Schemas(registry=registry), **options)
 
 
 @pytest.mark.slow
@@ -41,21 +41,24 @@ async def test_records_are_decoded_searched_and_produced(kafka: Kafka, registry:
     kafka.produce(topic, data, headers=[header])
     messages = f"/topics/{topic}/messages"
     # Each console starts without cached schemas.
-    async with console(kafka, registry) as surfer:
-        assert values(await surfer.get(url(topic, q=".amount > 290"))) == [SECOND]
-    async with console(kafka, registry) as surfer:
-        assert "could not decode" not in (await surfer.get(url(topic, q=".amount > 290"))).main
-    async with console(kafka, registry) as surfer:
-        assert (await surfer.get(f"{messages}/download?format=jsonl&all=1&q=.amount=7")).html.count("\n") == 1
-        assert old.title in (await surfer.get(f"{messages}/0/0")).main
-        assert values(await surfer.get(url(topic))) == [SECOND, FIRST]
+    async with console(kafka, registry) as console_client:
+        assert values(await console_client.get(url(topic, q=".amount > 290"))) == [SECOND]
+    async with console(kafka, registry) as console_client:
+        assert "could not decode" not in (await console_client.get(url(topic, q=".amount > 290"))).main
+    async with console(kafka, registry) as console_client:
+        assert (await console_client.get(f"{messages}/download?format=jsonl&all=1&q=.amount=7")).html.count("\n") == 1
+        assert old.title in (await console_client.get(f"{messages}/0/0")).main
+        assert values(await console_client.get(url(topic))) == [SECOND, FIRST]
 
-        form = await surfer.get(f"{messages}/new")
-        assert "amount" in (await surfer.send(form, "Produce", value='{"amount": "x"}')).soup.select_one(".bad").text
-        await surfer.send(form, "Produce", value=SECOND)
-        copy = await surfer.get(f"{messages}/new?partition=0&offset=1")
-        await surfer.send(copy, "Produce")
-        await surfer.send(copy, "Produce", value=SECOND.replace("300", "301"))
+        form = await console_client.get(f"{messages}/new")
+        assert (
+            "amount"
+            in (await console_client.send(form, "Produce", value='{"amount": "x"}')).soup.select_one(".bad").text
+        )
+        await console_client.send(form, "Produce", value=SECOND)
+        copy = await console_client.get(f"{messages}/new?partition=0&offset=1")
+        await console_client.send(copy, "Produce")
+        await console_client.send(copy, "Produce", value=SECOND.replace("300", "301"))
     sent, same, edited = kafka.consume(topic)[2:]
     assert (sent.value, same.value, list(same.headers)) == (new.encode(ORDERS[1]), data, [header])
     assert serde.decode(edited.value, "value", edited.headers).value["amount"] == 301
@@ -74,14 +77,14 @@ async def test_plain_records_are_marked_in_a_topic_with_a_schema(kafka: Kafka, r
     kafka.produce(topic, order.encode(ORDERS[0]), FIRST, None, key="the keys have no schema")
     kafka.produce(topic, data, headers=[header])
     kafka.produce(other, b"\6tea", key=b"tea")
-    async with console(kafka, registry) as surfer:
-        assert marked(await surfer.get(url(topic))) == ["1 value"]
-        pages = [await surfer.get(f"/topics/{topic}/messages/0/{offset}") for offset in range(2)]
+    async with console(kafka, registry) as console_client:
+        assert marked(await console_client.get(url(topic))) == ["1 value"]
+        pages = [await console_client.get(f"/topics/{topic}/messages/0/{offset}") for offset in range(2)]
         assert ["Value no schema" in page.main for page in pages] == [False, True]
-        assert marked(await surfer.get(url(other))) == []
+        assert marked(await console_client.get(url(other))) == []
         for part in "key", "value":
-            await surfer.console.schemas.put(other, Schema(part, "avsc", '"string"'))
-        assert marked(await surfer.get(url(other))) == ["0 key"]
+            await console_client.console.schemas.put(other, Schema(part, "avsc", '"string"'))
+        assert marked(await console_client.get(url(other))) == ["0 key"]
 
 
 @pytest.mark.asyncio(loop_scope="session")
@@ -108,12 +111,19 @@ async def test_the_form_keeps_exact_numbers_and_union_branches(kafka: Kafka, reg
     topic = kafka.topic()
     registry.register(f"{topic}-value", json.dumps(schema))
     text = '{"total": 987654321098765.43, "at": "09:30:00.0019", "outcome": %s}'
-    async with console(kafka, registry) as surfer:
-        form = await surfer.get(f"/topics/{topic}/messages/new")
-        assert "Approved and Rejected" in (await surfer.send(form, "Produce", value=text % '{"by": "Ada"}')).main
-        assert "was truncated" in (await surfer.send(form, "Produce", value=text % '{"Rejected": {"by": "Ada"}}')).html
-        copy = await surfer.get(f"/topics/{topic}/messages/new?partition=0&offset=0")
-        await surfer.send(copy, "Produce", value=copy.soup.select_one("[name=value]").text.replace("Ada", "Bob"))
+    async with console(kafka, registry) as console_client:
+        form = await console_client.get(f"/topics/{topic}/messages/new")
+        assert (
+            "Approved and Rejected" in (await console_client.send(form, "Produce", value=text % '{"by": "Ada"}')).main
+        )
+        assert (
+            "was truncated"
+            in (await console_client.send(form, "Produce", value=text % '{"Rejected": {"by": "Ada"}}')).html
+        )
+        copy = await console_client.get(f"/topics/{topic}/messages/new?partition=0&offset=0")
+        await console_client.send(
+            copy, "Produce", value=copy.soup.select_one("[name=value]").text.replace("Ada", "Bob")
+        )
     assert [Serde(registry).decode(sent.value, as_json=True).value for sent in kafka.consume(topic)] == [
         {"total": "987654321098765.43", "at": "09:30:00.001000", "outcome": {"Rejected": {"by": name}}}
         for name in ("Ada", "Bob")
@@ -123,8 +133,8 @@ async def test_the_form_keeps_exact_numbers_and_union_branches(kafka: Kafka, reg
 async def test_an_unreachable_registry_does_not_hide_records(kafka: Kafka, refusing_address: str) -> None:
     topic = kafka.topic()
     kafka.produce(topic, b'\0\0\0\0\7{"a": 1}', b"\0\0\0\0\7\2", "plain")
-    async with console(kafka, RegistryClient(f"http://ada:s3cret@{refusing_address}")) as surfer:
-        pages = [await surfer.get(path) for path in (url(topic), "/schemas", f"/topics/{topic}/messages/new")]
+    async with console(kafka, RegistryClient(f"http://ada:s3cret@{refusing_address}")) as console_client:
+        pages = [await console_client.get(path) for path in (url(topic), "/schemas", f"/topics/{topic}/messages/new")]
     assert values(pages[0]) == ["plain", "00 00 00 00 07 02", '{"a": 1}']
     assert "records that lack the topic's schema are not marked" in pages[0].main
     assert [page.status for page in pages] == [200, 502, 200]
@@ -140,29 +150,29 @@ async def test_a_search_says_what_it_could_not_decode(
     notice = "The search could not decode some records"
     stopped = RegistryClient(f"http://{refusing_address}")
     for client, reason in ((stopped, "Cannot reach"), (registry, "schema is unknown"), (None, "needs --registry")):
-        async with console(kafka, client) as surfer:
-            page = await surfer.get(url(topic, q=".count=7"))
+        async with console(kafka, client) as console_client:
+            page = await console_client.get(url(topic, q=".count=7"))
             assert all(text in page.main for text in ("0 matched", notice, reason))
-            assert notice not in (await surfer.get(url(topic))).main
-            assert notice not in (await surfer.get(url(readable, q=".count=7"))).main
-    async with console(kafka, stopped) as surfer:
+            assert notice not in (await console_client.get(url(topic))).main
+            assert notice not in (await console_client.get(url(readable, q=".count=7"))).main
+    async with console(kafka, stopped) as console_client:
         download = f"/topics/{topic}/messages/download?format=jsonl&all=1"
-        assert (await surfer.get(download)).html.count("\n") == 1
+        assert (await console_client.get(download)).html.count("\n") == 1
         with pytest.raises(AssertionError):  # how httpx reports an ASGI response that does not end
-            await surfer.get(f"{download}&q=.count=7")
+            await console_client.get(f"{download}&q=.count=7")
     assert f"The download of {topic} is incomplete" in caplog.text
 
 
 @pytest.mark.slow
 async def test_a_read_only_console_checks_but_does_not_register(kafka: Kafka, registry: RegistryClient) -> None:
     subject = f"{kafka.topic()}/a b"
-    async with console(kafka, registry, is_read_only=True) as surfer:
-        form = await surfer.get("/schemas/new")
+    async with console(kafka, registry, is_read_only=True) as console_client:
+        form = await console_client.get("/schemas/new")
         assert not form.soup.select("[formaction]")
-        assert "Compatible" in (await surfer.send(form, "Check", subject=subject, schema='"int"')).main
+        assert "Compatible" in (await console_client.send(form, "Check", subject=subject, schema='"int"')).main
         fields = {"token": form.soup.select_one("[name=token]")["value"], "subject": subject, "schema": '"int"'}
-        assert "read-only" in (await surfer.post("/schemas/new", fields)).main
-        assert (await surfer.get("/schemas/subject?name=missing")).status == 404
+        assert "read-only" in (await console_client.post("/schemas/new", fields)).main
+        assert (await console_client.get("/schemas/subject?name=missing")).status == 404
     assert subject not in registry.subjects()
 
 
@@ -170,11 +180,11 @@ async def test_the_form_offers_an_example_or_says_that_there_is_none(kafka: Kafk
     topic = kafka.topic()
     SAMPLES["AVRO"].register(registry, topic)
     registry.register(f"{topic}-key", '{"type": "integer", "minimum": 2, "maximum": 1}', "JSON")
-    async with console(kafka, registry) as surfer:
-        form = await surfer.get(f"/topics/{topic}/messages/new")
+    async with console(kafka, registry) as console_client:
+        form = await console_client.get(f"/topics/{topic}/messages/new")
         assert f"No valid example could be made from version 1 of {topic}-key" in form.main
         assert f"This is an example of version 2 of {topic}-value" in form.main
-        await surfer.send(form, "Produce")
+        await console_client.send(form, "Produce")
     [sent] = kafka.consume(topic)
     assert (sent.key, Serde(registry).decode(sent.value).value["customer"]) == (None, {"name": "example"})
 
@@ -183,29 +193,29 @@ async def test_referenced_schemas_are_deleted_only_after_their_users(kafka: Kafk
     topic = f"{unique_name('shop')}/a b"
     SAMPLES["AVRO"].register(registry, topic)
     order, customer = f"{topic}-value", f"{topic}-customer"
-    async with console(kafka, registry) as surfer:
+    async with console(kafka, registry) as console_client:
 
         async def confirmation(name: str, **query: object):
-            return await surfer.get(f"/schemas/delete?{urlencode({'name': name, **query})}")
+            return await console_client.get(f"/schemas/delete?{urlencode({'name': name, **query})}")
 
         blocked = await confirmation(customer)
         assert (f"{order}, version 2" in blocked.main, blocked.soup.select("main form")) == (True, [])
         assert (await confirmation(order, version="latest")).status == 400
         form = await confirmation(order, version=2)
-        assert "Nothing was deleted" in (await surfer.send(form, "Delete", name="other")).main
-        assert "Version 2 (deleted)" in (await surfer.send(form, "Delete", name=order)).main
+        assert "Nothing was deleted" in (await console_client.send(form, "Delete", name="other")).main
+        assert "Version 2 (deleted)" in (await console_client.send(form, "Delete", name=order)).main
         assert (registry.versions(order), registry.versions(order, deleted=True)) == ([1], [1, 2])
-        await surfer.send(await confirmation(order, version=2), "Delete permanently", name=order)
+        await console_client.send(await confirmation(order, version=2), "Delete permanently", name=order)
         assert registry.versions(order, deleted=True) == [1]
 
-        assert order not in (await surfer.send(await confirmation(order), "Delete", name=order)).soup.table.text
-        listed = await surfer.get(f"/schemas?{urlencode({'deleted': 1, 'q': order})}")
+        assert order not in (await console_client.send(await confirmation(order), "Delete", name=order)).soup.table.text
+        listed = await console_client.get(f"/schemas?{urlencode({'deleted': 1, 'q': order})}")
         assert [row["state"] for row in listed.rows()] == ["soft-deleted"]
-        refused = await surfer.send(await confirmation(customer), "Delete", name=customer, mode="permanent")
+        refused = await console_client.send(await confirmation(customer), "Delete", name=customer, mode="permanent")
         assert f"referenced by version 1 of {order}" in refused.main
         assert registry.versions(customer) == [1]
         for name in order, customer:
-            await surfer.send(await confirmation(name), "Delete", name=name, mode="permanent")
+            await console_client.send(await confirmation(name), "Delete", name=name, mode="permanent")
     assert {order, customer}.isdisjoint(registry.subjects(deleted=True))
 
 
@@ -213,16 +223,16 @@ async def test_compatibility_levels_can_be_changed(kafka: Kafka, registry: Regis
     subject = unique_name("subject")
     registry.register(subject, '"int"')
     registry.request("PUT", "config", subject, body={"normalize": True})
-    async with console(kafka, registry) as surfer:
-        own, default = [await surfer.get(f"/schemas/compatibility?name={name}") for name in (subject, "")]
-        await surfer.send(own, "Save", level="NONE")
+    async with console(kafka, registry) as console_client:
+        own, default = [await console_client.get(f"/schemas/compatibility?name={name}") for name in (subject, "")]
+        await console_client.send(own, "Save", level="NONE")
         try:
-            assert "level: FULL." in (await surfer.send(default, "Save", level="FULL")).main
+            assert "level: FULL." in (await console_client.send(default, "Save", level="FULL")).main
             assert registry.compatibility_level(subject) == "NONE"
-            await surfer.send(own, "Save", level="inherit")
+            await console_client.send(own, "Save", level="inherit")
             assert registry.compatibility_level(subject) == "FULL"
             assert registry.request("GET", "config", subject) == {"normalize": True}
-            assert (await surfer.send(default, "Save", level="inherit")).status == 400
+            assert (await console_client.send(default, "Save", level="inherit")).status == 400
         finally:
             registry.request("DELETE", "config")
 
@@ -234,11 +244,11 @@ async def test_compatibility_levels_can_be_changed(kafka: Kafka, registry: Regis
 async def test_schema_changes_are_protected(kafka: Kafka, registry: RegistryClient, options, has_token, reason) -> None:
     subject = unique_name("subject")
     registry.register(subject, '"int"')
-    async with console(kafka, registry, **options) as surfer:
-        token = (await surfer.get("/schemas/new")).soup.select_one("[name=token]")["value"] if has_token else ""
+    async with console(kafka, registry, **options) as console_client:
+        token = (await console_client.get("/schemas/new")).soup.select_one("[name=token]")["value"] if has_token else ""
         for action in "delete", "compatibility":
             fields = {"token": token, "name": subject, "level": "NONE"}
-            assert reason in (await surfer.post(f"/schemas/{action}?name={subject}", fields)).main
+            assert reason in (await console_client.post(f"/schemas/{action}?name={subject}", fields)).main
     assert (registry.versions(subject), registry.compatibility_level(subject)) == ([1], "BACKWARD")
 
 
@@ -318,6 +328,6 @@ async def test_subjects_are_listed_with_format_and_latest_version(kafka: Kafka, 
     registry.register(f"{prefix}-a", '"int"')
     registry.register(f"{prefix}-a", '"long"')
     registry.register(f"{prefix}-b", '{"type": "string"}', "JSON")
-    async with console(kafka, registry) as surfer:
-        rows = (await surfer.get(f"/schemas?q={prefix}")).rows()
+    async with console(kafka, registry) as console_client:
+        rows = (await console_client.get(f"/schemas?q={prefix}")).rows()
     assert [(row["format"], row["version"]) for row in rows] == [("Avro", "2"), ("JSON Schema", "1")]

@@ -14,8 +14,8 @@ from blumfeld.console.schemas import Schema, Schemas
 from blumfeld.schemas.serde import Serde
 from blumfeld.testing import unique_name
 from tests.cli.shell import blumfeld
+from tests.console.console_client import ConsoleClient
 from tests.console.message_pages import url
-from tests.console.surfer import Surfer
 from tests.schemas.registry_fixture import registry_fixture  # noqa: F401
 from tests.schemas.samples import SAMPLES
 
@@ -62,7 +62,7 @@ async def test_the_command_prints_the_records_of_the_page(kafka, registry, seed)
         produce(aborted, 3)
         aborted.abort()
     compared = 0
-    async with Surfer(kafka.bootstrap_servers, schemas=Schemas(registry=registry)) as surfer:
+    async with ConsoleClient(kafka.bootstrap_servers, schemas=Schemas(registry=registry)) as console_client:
         with kafka.transaction() as still_open:
             produce(still_open, 3)
             produce(kafka, 5)
@@ -70,9 +70,9 @@ async def test_the_command_prints_the_records_of_the_page(kafka, registry, seed)
             for number, words in enumerate(("", *FILTERS, "")):
                 start, at = starts[(number + seed) % len(starts)]
                 options = {"only": rng.choice(("", "committed")), "partition": rng.choice(("", "", 1)), "from": start}
-                page = await surfer.get(url(topic, q=words, at=at, **options))
+                page = await console_client.get(url(topic, q=words, at=at, **options))
                 if more := page.soup.find("a", string="Load more"):
-                    page = rng.choice((page, await surfer.get(more["href"])))
+                    page = rng.choice((page, await console_client.get(more["href"])))
                 produce(kafka, 1)  # later records must not change the result
                 shown = [f"{row['partition']}/{row['offset']}" for row in page.rows("records")]
                 assert page.soup.select_one("#same").has_attr("hidden") == (not shown)
@@ -84,12 +84,12 @@ async def test_the_command_prints_the_records_of_the_page(kafka, registry, seed)
     assert compared >= 7
 
 
-async def test_a_search_that_the_command_cannot_repeat_says_why(surfer, kafka):
+async def test_a_search_that_the_command_cannot_repeat_says_why(console_client, kafka):
     topic = kafka.topic()
     kafka.produce(topic, b"\6tea")
-    await surfer.console.schemas.put(topic, Schema("value", "avsc", '"string"'))
+    await console_client.console.schemas.put(topic, Schema("value", "avsc", '"string"'))
     for query, reason in ({"only": "aborted"}, "select aborted records"), ({"q": "tea"}, "use the schemas"):
-        page = await surfer.get(url(topic, **query))
+        page = await console_client.get(url(topic, **query))
         assert (f"because it cannot {reason}" in page.main, page.soup.select(".command")) == (True, [])
 
 

@@ -12,8 +12,8 @@ from blumfeld.console.control import Controls
 from blumfeld.console.templating import url
 from blumfeld.testing import Cluster, Kafka
 from tests.cli.shell import commit
+from tests.console.console_client import ConsoleClient, Page
 from tests.console.readers import reading
-from tests.console.surfer import Page, Surfer
 
 
 def why(page: Page) -> str:
@@ -29,15 +29,17 @@ async def test_group_page_explains_rebalances_and_unconsumed_partitions(
     kafka.produce(other, "a tea")
     commit(kafka.bootstrap_servers, kafka_group, other, 0)
     home, controls = url("groups", "group", id=kafka_group), Controls(lambda: {1: str(kafka_broker.control().url)})
-    async with Surfer(kafka.bootstrap_servers, controls=controls) as surfer:
-        page = await surfer.get(home)
+    async with ConsoleClient(kafka.bootstrap_servers, controls=controls) as console_client:
+        page = await console_client.get(home)
         assert why(page).startswith("The group has no active members: no consumer is running")
         with reading(kafka.bootstrap_servers, kafka_group, topic, **{"group.protocol": protocol}):
-            page = await surfer.until(home, lambda page: f"unconsumed records in {other}-0, but no member" in why(page))
+            page = await console_client.until(
+                home, lambda page: f"unconsumed records in {other}-0, but no member" in why(page)
+            )
             assert "no member subscribes to the topic" in why(page)
-            page = await surfer.until(home, lambda page: "Rebalanced" in why(page))
+            page = await console_client.until(home, lambda page: "Rebalanced" in why(page))
             assert "joined" in why(page)
-        page = await surfer.until(home, lambda page: "The group has no active members" in why(page))
+        page = await console_client.until(home, lambda page: "The group has no active members" in why(page))
 
 
 async def test_a_failed_lookup_of_a_blocking_transaction_is_reported() -> None:

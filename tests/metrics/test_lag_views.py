@@ -11,7 +11,7 @@ from blumfeld.client.admin.lag import reported_lags
 from blumfeld.client.groups import CLASSIC
 from blumfeld.testing import Cluster
 from tests.cli.shell import Shell, commit
-from tests.console.surfer import Surfer
+from tests.console.console_client import ConsoleClient
 from tests.metrics.scraping import scrapes_with
 
 pytestmark = pytest.mark.slow
@@ -41,9 +41,11 @@ async def test_all_views_show_the_same_lag(broker: Cluster, committed: int, expe
         "test kit": next(summary.lag for summary in broker.kafka.groups() if summary.group_id == group),
     }
     assert views == dict.fromkeys(views, expected)
-    async with Surfer(broker.bootstrap_servers) as surfer:
-        await surfer.until(f"/groups?q={group}", lambda page: [row["lag"] for row in page.rows()] == [str(expected)])
-        page = await surfer.get(f"/groups/group?id={group}")
+    async with ConsoleClient(broker.bootstrap_servers) as console_client:
+        await console_client.until(
+            f"/groups?q={group}", lambda page: [row["lag"] for row in page.rows()] == [str(expected)]
+        )
+        page = await console_client.get(f"/groups/group?id={group}")
         # The second partition has records but no committed offset, so it is listed without a lag.
         assert [row["lag"] for row in page.rows("partitions")] == [str(expected), "–"]
 

@@ -20,7 +20,7 @@ from blumfeld.schemas.registry_client import RegistryClient
 from blumfeld.schemas.serde import Serde
 from blumfeld.testing import Cluster, Kafka, Message
 from tests.cli.shell import Shell
-from tests.console.surfer import Surfer
+from tests.console.console_client import ConsoleClient
 from tests.record_kinds.data_set import PARTITIONS, PARTS, TIMEOUT_S, TOPICS, create_topics, from_json, read, to_object
 
 
@@ -187,19 +187,19 @@ def _in_console(feature):
 
     async def run(source, *arguments):
         schemas = Schemas(registry=RegistryClient(source.registry_url, timeout_s=TIMEOUT_S))
-        async with Surfer(source.cluster.bootstrap_servers, schemas=schemas) as surfer:
-            return await feature(source, surfer, *arguments)
+        async with ConsoleClient(source.cluster.bootstrap_servers, schemas=schemas) as console_client:
+            return await feature(source, console_client, *arguments)
 
     return wraps(feature)(lambda *arguments: asyncio.run(run(*arguments)))
 
 
-async def _download(surfer, topic, **query):
-    return (await surfer.get(f"/topics/{topic}/messages/download?all=1&{urlencode(query)}")).html
+async def _download(console_client, topic, **query):
+    return (await console_client.get(f"/topics/{topic}/messages/download?all=1&{urlencode(query)}")).html
 
 
 @_in_console
-async def console_export(source, surfer, search="", outcome=""):
-    files = [await _download(surfer, topic, format="jsonl", q=search, only=outcome) for topic in TOPICS]
+async def console_export(source, console_client, search="", outcome=""):
+    files = [await _download(console_client, topic, format="jsonl", q=search, only=outcome) for topic in TOPICS]
     return [json.loads(line) for line in io.StringIO("".join(files))]
 
 
@@ -208,18 +208,18 @@ def console_search(source, search, outcome=""):
 
 
 @_in_console
-async def console_csv(source, surfer):
+async def console_csv(source, console_client):
     lines = []
     for topic in TOPICS:
-        for row in csv.DictReader(io.StringIO(await _download(surfer, topic, format="csv"), newline="")):
+        for row in csv.DictReader(io.StringIO(await _download(console_client, topic, format="csv"), newline="")):
             lines.append(row | {"topic": topic} | {part: json.loads(row[part] or "null") for part in PARTS})
     return list(map(_meaning, lines))
 
 
 @_in_console
-async def _submit_forms(source, surfer, urls, button):
+async def _submit_forms(source, console_client, urls, button):
     for url in urls:
-        page = await surfer.send(await surfer.get(url), button)
+        page = await console_client.send(await console_client.get(url), button)
         assert "Produced to partition" in page.main
 
 

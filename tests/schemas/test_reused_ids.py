@@ -23,8 +23,8 @@ from blumfeld.client.producing import Message, Producer
 from blumfeld.console.schemas import Schemas
 from blumfeld.schemas.serde import Serde
 from blumfeld.testing.simulation import World, simulated
+from tests.console.console_client import ConsoleClient
 from tests.console.message_pages import url, values
-from tests.console.surfer import Surfer
 from tests.registry.api import avro
 from tests.schemas.memory_registry import MemoryRegistry
 
@@ -207,12 +207,12 @@ async def test_the_first_page_of_an_idle_console_uses_the_new_registry(world: Wo
     registry, env = MemoryRegistry(OLD), world.universe.host("console").env()
     async with (
         client_of(world) as cluster,
-        Surfer(world.bootstrap_servers, env=env, schemas=Schemas(registry=registry)) as surfer,
+        ConsoleClient(world.bootstrap_servers, env=env, schemas=Schemas(registry=registry)) as console_client,
     ):
         for text in OLD, SWAPPED:
             await restart(world, registry, text)
             await Producer(cluster).send("orders", [Message(encoded(registry))], now_ms=env.clock.time_ms())
-            assert json.loads(values(await surfer.get(url("orders")))[0]) == ORDER
+            assert json.loads(values(await console_client.get(url("orders")))[0]) == ORDER
             requests = registry.requests
-            await surfer.get(url("orders"))
+            await console_client.get(url("orders"))
             assert registry.requests == requests

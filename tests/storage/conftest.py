@@ -26,29 +26,29 @@ def clock() -> ManualClock:
 
 
 @pytest.fixture
-def bench(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[LogHarness]:
+def log_harness(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[LogHarness]:
     """A harness that opens, kills and reopens one log."""
     root = str(tmp_path)
     disk.make_directories(root)
-    bench = LogHarness(disk, clock, root)
-    yield bench
-    bench.stop()
+    log_harness = LogHarness(disk, clock, root)
+    yield log_harness
+    log_harness.stop()
 
 
 @pytest.fixture
-def office(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[LogManagerHarness]:
+def manager_harness(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[LogManagerHarness]:
     """A log manager with one log directory."""
-    office = LogManagerHarness(disk, clock, f"{tmp_path}/a")
-    yield office
-    office.release()
+    manager_harness = LogManagerHarness(disk, clock, f"{tmp_path}/a")
+    yield manager_harness
+    manager_harness.release()
 
 
 @pytest.fixture
 def two(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[LogManagerHarness]:
     """A log manager with two log directories."""
-    office = LogManagerHarness(disk, clock, f"{tmp_path}/a", f"{tmp_path}/b")
-    yield office
-    office.release()
+    manager_harness = LogManagerHarness(disk, clock, f"{tmp_path}/a", f"{tmp_path}/b")
+    yield manager_harness
+    manager_harness.release()
 
 
 @pytest.fixture

@@ -6,12 +6,12 @@ from tests.storage.builders import LogHarness
 from tests.storage.transactional_writes import end, write
 
 
-def test_truncation_keeps_the_last_stable_offset(bench: LogHarness) -> None:
-    write(bench, 1, 0)
-    end(bench, 1, commit=True)
-    bench.commit()
-    bench.append()
+def test_truncation_keeps_the_last_stable_offset(log_harness: LogHarness) -> None:
+    write(log_harness, 1, 0)
+    end(log_harness, 1, commit=True)
+    log_harness.commit()
+    log_harness.append()
 
-    bench.log.truncate_to(2)
+    log_harness.log.truncate_to(2)
 
-    assert bench.log.last_stable_offset == bench.log.high_watermark == 2
+    assert log_harness.log.last_stable_offset == log_harness.log.high_watermark == 2

@@ -7,14 +7,16 @@ from typing import Any
 from tests.storage.builders import LogHarness, batch, marker
 
 
-def write(bench: LogHarness, producer_id: int, sequence: int, *, epoch: int = 0, count: int = 1, **options: Any) -> int:
+def write(
+    log_harness: LogHarness, producer_id: int, sequence: int, *, epoch: int = 0, count: int = 1, **options: Any
+) -> int:
     """Append a transactional batch and return its base offset."""
     data = batch(count=count, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence, transactional=True)
-    return bench.append(data, **options).base_offset
+    return log_harness.append(data, **options).base_offset
 
 
 def end(
-    bench: LogHarness,
+    log_harness: LogHarness,
     producer_id: int,
     *,
     commit: bool,
@@ -23,4 +25,4 @@ def end(
     transaction_version: int = 0,
 ) -> int:
     data = marker(commit=commit, producer_id=producer_id, producer_epoch=epoch, coordinator_epoch=coordinator_epoch)
-    return bench.append(data, origin="coordinator", transaction_version=transaction_version).base_offset
+    return log_harness.append(data, origin="coordinator", transaction_version=transaction_version).base_offset

@@ -4,16 +4,16 @@ import pytest
 
 from blumfeld.checks.crash.advice import find_cause
 from blumfeld.checks.crash.verdict.record import Snapshot
-from tests.checks.crash.verdict.models import ALL, Bench, invoices, rows
+from tests.checks.crash.verdict.models import ALL, ModelRunner, invoices, rows
 
 
 def cause_of_loss(model, lost, committed, scenario="kill-after-commit"):
     """Return the cause and the evidence. Even inputs are in partition 0, and odd ones in partition 1."""
-    bench = Bench(model)
-    stop = Snapshot(bench.effects([i for i in committed if i not in lost]), frozenset(ALL), frozenset(committed))
-    record = bench.run([i for i in ALL if i not in lost], snapshots=[stop])
-    outcomes = [outcome for outcome in bench.judge(record) if outcome.result == "lost"]
-    return find_cause("lost", scenario, outcomes, record, bench.evidence.expectation)
+    runner = ModelRunner(model)
+    stop = Snapshot(runner.effects([i for i in committed if i not in lost]), frozenset(ALL), frozenset(committed))
+    record = runner.run([i for i in ALL if i not in lost], snapshots=[stop])
+    outcomes = [outcome for outcome in runner.judge(record) if outcome.result == "lost"]
+    return find_cause("lost", scenario, outcomes, record, runner.evidence.expectation)
 
 
 @pytest.mark.parametrize("model", [invoices, rows])

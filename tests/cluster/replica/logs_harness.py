@@ -27,20 +27,20 @@ class Broker:
     """Broker 1. `history` is the metadata log; a start replays it as records or loads it as a snapshot."""
 
     def __init__(self, disk: Disk, *roots: str) -> None:
-        self.office = LogManagerHarness(disk, ManualClock(), *roots)
+        self.manager_harness = LogManagerHarness(disk, ManualClock(), *roots)
         self.root = Path(roots[0])
         self.history: list[Record] = []
         self.reported: list[bytes] = []
         self.start()
 
     def start(self, *, from_snapshot: bool = False) -> None:
-        self.logs = self.office.open()
+        self.logs = self.manager_harness.open()
         self.reported.clear()
         self.replicas = ReplicaManager(
             self.logs,
             Membership(1, EMPTY_IMAGE.cluster),
-            self.office.clock,
-            Config([Layer("test", self.office.properties)]),
+            self.manager_harness.clock,
+            Config([Layer("test", self.manager_harness.properties)]),
             wake=Mock(),
             fetchers=Mock(),
             propose=Mock(),
@@ -84,7 +84,7 @@ class Broker:
     def fill(self, replicas: tuple[int, ...] = (1, 2)) -> None:
         """Create the topic with nine committed records in three segments."""
         self.commit(*self.topic(replicas=replicas))
-        log, now_ms = self.partition.log, self.office.clock.time_ms()
+        log, now_ms = self.partition.log, self.manager_harness.clock.time_ms()
         for offset in range(9):
             if offset in (3, 6):
                 log.roll()
@@ -104,7 +104,7 @@ class Broker:
 
     @property
     def strays(self) -> list[StrayLog]:
-        return [stray for root in self.office.roots for stray in list_strays(self.office.disk, root)]
+        return [stray for root in self.manager_harness.roots for stray in list_strays(self.manager_harness.disk, root)]
 
     def segment(self, base_offset: int) -> Path:
         return self.root / "t-0" / f"{base_offset:020}.log"

@@ -28,7 +28,7 @@ async def broker():
     await until(lambda: len(broker.reported) == 2)
     yield broker
     await broker.replicas.stop()
-    broker.office.release()
+    broker.manager_harness.release()
 
 
 @pytest.mark.parametrize(("failed", "still_moving"), [(1, "u"), (2, "t")])

@@ -54,7 +54,7 @@ def flip(path: Path, position: int) -> None:
 def broker(tmp_path: Path) -> Iterator[Broker]:
     started = Broker(RealDisk(), str(tmp_path / "a"))
     yield started
-    started.office.release()
+    started.manager_harness.release()
 
 
 REMOVALS = [RemoveTopicRecord(topic_id=ID_A), change(replicas=[2], isr=[2], leader=2)]
@@ -83,7 +83,7 @@ def test_an_unknown_log_becomes_a_stray_that_each_start_lists(broker: Broker, ca
     (stray,) = broker.strays
     assert stray[1:] == ("t", 0, ID_A, 9 * BATCH_BYTES, 0)
     assert f"to {stray.path} (9000 bytes)" in caplog.text
-    broker.office.advance(ms=30 * 86_400_000)
+    broker.manager_harness.advance(ms=30 * 86_400_000)
     broker.stop()
     caplog.clear()
     broker.start()
@@ -131,7 +131,7 @@ def test_a_corrupt_topic_id_does_not_let_an_empty_replica_lead(broker: Broker) -
 def test_a_corrupt_offset_or_epoch_is_found(broker: Broker, is_killed: bool, base_offset: int, position: int) -> None:
     """The CRC covers neither the base offset (bytes 0 to 7 of a batch) nor the leader epoch (bytes 12 to 15)."""
     broker.fill()
-    broker.office.release() if is_killed else broker.stop()
+    broker.manager_harness.release() if is_killed else broker.stop()
     flip(broker.segment(base_offset), position)
     broker.history.append(change(leader=-1))
     broker.start()
@@ -161,17 +161,17 @@ def test_a_broker_in_memory_keeps_no_strays() -> None:
     broker = Broker(MemoryDisk(), "/data")
     broker.fill()
     broker.commit(REMOVALS[0], as_snapshot=True)
-    broker.office.advance()
-    assert not [name for name in broker.office.disk.list("/data") if name.startswith("t-0")]
+    broker.manager_harness.advance()
+    assert not [name for name in broker.manager_harness.disk.list("/data") if name.startswith("t-0")]
 
 
 def test_default_retention_does_not_apply_before_the_metadata_is_loaded(broker: Broker) -> None:
     broker.fill()
     broker.commit(ConfigRecord(resource_type=2, resource_name="t", name="retention.ms", value="-1"))
     broker.stop()
-    waiting = broker.office.open()
+    waiting = broker.manager_harness.open()
     for _ in range(3):
-        broker.office.advance(ms=30 * 86_400_000)
+        broker.manager_harness.advance(ms=30 * 86_400_000)
     waiting.close(1)
     broker.start()
     assert broker.offsets == list(range(9))
@@ -267,8 +267,8 @@ def test_the_only_replica_continues_after_files_were_removed(broker: Broker, acc
 
 def test_a_checkpoint_proves_a_deleted_directory_after_a_kill(broker: Broker) -> None:
     broker.fill()
-    broker.office.advance(ms=61_000)
-    broker.office.release()
+    broker.manager_harness.advance(ms=61_000)
+    broker.manager_harness.release()
     shutil.rmtree(broker.root / "t-0")
     broker.history.append(change(leader=-1))
     broker.start()
@@ -277,9 +277,9 @@ def test_a_checkpoint_proves_a_deleted_directory_after_a_kill(broker: Broker) ->
 
 def test_a_recreated_empty_topic_is_not_taken_for_lost_after_a_kill(broker: Broker) -> None:
     broker.fill()
-    broker.office.advance(ms=61_000)
+    broker.manager_harness.advance(ms=61_000)
     broker.commit(REMOVALS[0], *broker.topic(ID_B))
-    broker.office.release()
+    broker.manager_harness.release()
     shutil.rmtree(next(broker.root.glob("*-delete")))
     broker.start()
     assert (broker.offsets, broker.reported) == ([], [])
@@ -290,13 +290,13 @@ def test_a_shutdown_marker_without_checkpoints_does_not_prove_a_clean_shutdown(b
     broker.stop()
     for path in broker.root.glob("[!.]*"):
         shutil.rmtree(path) if path.is_dir() else path.unlink()
-    assert broker.office.open().clean_shutdown_broker_epoch == -1
+    assert broker.manager_harness.open().clean_shutdown_broker_epoch == -1
 
 
 @pytest.mark.parametrize("position", [1500, 1009, 1006], ids=["record", "length", "offset"])
 def test_recovery_saves_the_intact_records_behind_a_flipped_bit(broker: Broker, position: int) -> None:
     broker.fill(replicas=(1,))
-    broker.office.release()
+    broker.manager_harness.release()
     flip(broker.segment(0), position)
     broker.start()
     assert broker.offsets == [0]
@@ -306,7 +306,7 @@ def test_recovery_saves_the_intact_records_behind_a_flipped_bit(broker: Broker, 
 
 def test_recovery_cuts_before_a_corrupt_offset_in_the_last_batch_of_a_segment(broker: Broker) -> None:
     broker.fill(replicas=(1,))
-    broker.office.release()
+    broker.manager_harness.release()
     flip(broker.segment(0), 2006)
     broker.start()
     assert (broker.offsets, broker.partition.log_end_offset) == ([0, 1], 2)
@@ -315,11 +315,11 @@ def test_recovery_cuts_before_a_corrupt_offset_in_the_last_batch_of_a_segment(br
 
 def test_an_incomplete_last_write_is_saved_for_seven_days(broker: Broker) -> None:
     broker.fill(replicas=(1,))
-    broker.office.release()
+    broker.manager_harness.release()
     broker.segment(6).write_bytes(broker.segment(6).read_bytes()[:-10])
     broker.start()
     assert (broker.offsets, len(broker.strays)) == (list(range(8)), 1)
-    broker.office.advance(ms=WEEK_MS)
+    broker.manager_harness.advance(ms=WEEK_MS)
     assert broker.strays == []
 
 
@@ -333,7 +333,7 @@ def test_a_follower_saves_committed_records_that_its_leader_lacks(
     assert broker.partition.truncate_to(offset)
     assert broker.offsets == list(range(offset))
     assert [saved_offsets(stray) for stray in broker.strays] == [list(range(offset, 9))]
-    broker.office.advance(ms=WEEK_MS)
+    broker.manager_harness.advance(ms=WEEK_MS)
     expected = [list(range(offset, 9))] if offset < high_watermark else []
     assert [saved_offsets(stray) for stray in broker.strays] == expected
 
@@ -345,7 +345,7 @@ def test_deleting_a_topic_deletes_only_its_stray_logs_that_expire(broker: Broker
     for offset in (6, 2):
         assert broker.partition.truncate_to(offset)
     broker.commit(RemoveTopicRecord(topic_id=ID_A))
-    broker.office.advance(ms=1_000)
+    broker.manager_harness.advance(ms=1_000)
     assert [saved_offsets(stray) for stray in broker.strays] == [[2, 3, 4, 5]]
 
 
@@ -357,7 +357,7 @@ def test_a_log_that_returns_after_its_partition_was_recreated_becomes_a_stray(
     broker.fill(replicas=(1,))
     broker.stop()
     broker.history.append(change(leader=-1, isr=[]))
-    broker.office.properties["log.dirs"] = new
+    broker.manager_harness.properties["log.dirs"] = new
     broker.start()
     assert broker.offsets is None
     directories = broker.logs.directory_ids()
@@ -365,7 +365,7 @@ def test_a_log_that_returns_after_its_partition_was_recreated_becomes_a_stray(
     assert broker.offsets == []
     broker.stop()
     broker.history.append(change(leader=-1, isr=[]))
-    broker.office.properties["log.dirs"] = f"{old},{new}" if keeps_new_disk else old
+    broker.manager_harness.properties["log.dirs"] = f"{old},{new}" if keeps_new_disk else old
     broker.start(from_snapshot=keeps_new_disk)
     assert broker.offsets == ([] if keeps_new_disk else None)
     assert [saved_offsets(stray) for stray in broker.strays] == [list(range(9))]
@@ -377,15 +377,15 @@ def test_a_log_that_is_truncated_entirely_is_moved_and_not_copied(broker: Broker
     broker.commit(change(leader=2, isr=[2]))
     assert broker.partition.truncate_to(0)
     assert (Path(broker.strays[0].path) / broker.segment(0).name).stat().st_ino == inode
-    broker.office.release()
+    broker.manager_harness.release()
     broker.start()
     assert (broker.offsets, broker.reported) == ([], [])
 
 
 def test_recovery_does_not_save_the_zeros_that_a_power_cut_leaves(broker: Broker) -> None:
     broker.fill()
-    broker.office.advance(ms=6_000)
-    broker.office.release()
+    broker.manager_harness.advance(ms=6_000)
+    broker.manager_harness.release()
     broker.segment(6).write_bytes(broker.segment(6).read_bytes()[:BATCH_BYTES] + bytes(2 * BATCH_BYTES))
     broker.start()
     assert (broker.offsets, broker.strays) == (list(range(7)), [])
@@ -394,7 +394,7 @@ def test_recovery_does_not_save_the_zeros_that_a_power_cut_leaves(broker: Broker
 def test_the_startup_check_reads_little_more_than_its_share_of_a_log(broker: Broker) -> None:
     broker.fill()
     log = broker.partition.log
-    fill(log, 500, clock=broker.office.clock)
+    fill(log, 500, clock=broker.manager_harness.clock)
     file_type = type(log.active.data.use())
     with patch.object(file_type, "read_at", autospec=True, side_effect=file_type.read_at) as read_at:
         check_batches(log, 8000)
@@ -406,9 +406,13 @@ def moving() -> Iterator[Broker]:
     """A broker whose log in /a has a future log with two records in /b."""
     broker = Broker(FaultyDisk(0), "/a", "/b")
     broker.fill()
-    fill(broker.logs.create_future(broker.partition.log, broker.logs.directories[1]), 2, clock=broker.office.clock)
+    fill(
+        broker.logs.create_future(broker.partition.log, broker.logs.directories[1]),
+        2,
+        clock=broker.manager_harness.clock,
+    )
     yield broker
-    broker.office.release()
+    broker.manager_harness.release()
 
 
 @pytest.mark.parametrize("event", ["deleted", "deleted while down", "recreated while down"])
@@ -426,7 +430,7 @@ def test_both_logs_of_a_move_are_deleted_with_their_topic(moving: Broker, event:
 @pytest.mark.parametrize("lost_file", [f"{3:020}.log", "partition.metadata"])
 async def test_a_follower_sets_only_the_unusable_log_of_a_move_aside(moving: Broker, lost_file: str) -> None:
     moving.stop()
-    moving.office.disk.remove(f"/a/t-0/{lost_file}")
+    moving.manager_harness.disk.remove(f"/a/t-0/{lost_file}")
     moving.history.append(change(leader=2, isr=[2]))
     moving.start()
     assert [stray.path[:6] for stray in moving.strays] == ["/a/t-0"]
@@ -439,7 +443,7 @@ def test_deleting_a_topic_deletes_its_expiring_stray_logs_in_every_directory(mov
         moving.partition.log.truncate_to(offset)
     assert [stray.path[:2] for stray in moving.strays] == ["/a", "/a", "/b"]
     moving.commit(REMOVALS[0])
-    moving.office.advance(ms=1_000)
+    moving.manager_harness.advance(ms=1_000)
     assert moving.strays == []
 
 

@@ -15,8 +15,8 @@ from blumfeld.cli.records.record_writer import RecordWriter
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.testing.simulation import World
+from tests.console.console_client import ConsoleClient
 from tests.console.message_pages import url, values
-from tests.console.surfer import Surfer
 from tests.sim.readers.model import TOPIC, Notice, Read
 
 NEW_PARTITIONS_WITHIN_S = 10
@@ -84,14 +84,14 @@ class LiveTail:
 
     def __init__(self, world: World) -> None:
         self.output: list[Read | Notice] = []
-        self._surfer = Surfer(world.bootstrap_servers, env=world.universe.host("console").env())
+        self._console_client = ConsoleClient(world.bootstrap_servers, env=world.universe.host("console").env())
         self._link = url(TOPIC, **{"from": "live"})
 
     async def pause(self) -> None:
         """Do nothing, because pages are loaded only by `catch_up`."""
 
     async def catch_up(self) -> None:
-        page = await self._surfer.get(self._link)
+        page = await self._console_client.get(self._link)
         self._link = f"{page.soup.select_one('a[data-follow=prepend]')['href']}&wait=1"
         for notice in page.soup.select("#reading .notice"):
             self.output += notices_in(notice.get_text())
@@ -100,4 +100,4 @@ class LiveTail:
         self.output += [Read(*place, value) for place, value in zip(places, values(page), strict=True)][::-1]
 
     async def close(self) -> None:
-        await self._surfer.__aexit__(None, None, None)
+        await self._console_client.__aexit__(None, None, None)

@@ -23,42 +23,42 @@ from tests.storage.manager_harness import CLUSTER, ID_A, ID_B, LogManagerHarness
 
 
 def test_deleted_log_that_another_program_holds_open_is_removed_later(
-    office: LogManagerHarness, monkeypatch: pytest.MonkeyPatch
+    manager_harness: LogManagerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def reject(disk: Disk, path: str) -> None:
         raise PermissionError(errno.EACCES, "Sharing violation")
 
-    fill(office.manager.create("t", 0, ID_A), clock=office.clock)
+    fill(manager_harness.manager.create("t", 0, ID_A), clock=manager_harness.clock)
     with monkeypatch.context() as patch:
-        patch.setattr(type(office.disk), "remove_tree", reject)
-        office.manager.delete("t", 0)
-        office.advance(60_000)
-    assert office.manager.directories[0].error is None
-    assert any(name.endswith("-delete") for name in office.disk.list(office.roots[0]))
-    office.advance(60_000)
-    assert not any(name.endswith("-delete") for name in office.disk.list(office.roots[0]))
+        patch.setattr(type(manager_harness.disk), "remove_tree", reject)
+        manager_harness.manager.delete("t", 0)
+        manager_harness.advance(60_000)
+    assert manager_harness.manager.directories[0].error is None
+    assert any(name.endswith("-delete") for name in manager_harness.disk.list(manager_harness.roots[0]))
+    manager_harness.advance(60_000)
+    assert not any(name.endswith("-delete") for name in manager_harness.disk.list(manager_harness.roots[0]))
 
 
-def test_new_directory_gets_meta_properties(office: LogManagerHarness) -> None:
-    office.open()
-    properties = office.file("meta.properties")
+def test_new_directory_gets_meta_properties(manager_harness: LogManagerHarness) -> None:
+    manager_harness.open()
+    properties = manager_harness.file("meta.properties")
     assert f"cluster.id={CLUSTER}\n" in properties
     assert "node.id=1\n" in properties
     assert "version=1\n" in properties
     assert "directory.id=" in properties
-    assert office.manager.clean_shutdown_broker_epoch == -1
-    (directory_id,) = office.manager.directory_ids()
-    assert office.kill().directory_ids() == [directory_id]
+    assert manager_harness.manager.clean_shutdown_broker_epoch == -1
+    (directory_id,) = manager_harness.manager.directory_ids()
+    assert manager_harness.kill().directory_ids() == [directory_id]
 
 
-def test_locked_directory_is_rejected_with_a_hint(office: LogManagerHarness) -> None:
-    office.open()
-    before = office.disk.list(office.roots[0])
-    other = LogManagerHarness(office.disk, office.clock, *office.roots)
+def test_locked_directory_is_rejected_with_a_hint(manager_harness: LogManagerHarness) -> None:
+    manager_harness.open()
+    before = manager_harness.disk.list(manager_harness.roots[0])
+    other = LogManagerHarness(manager_harness.disk, manager_harness.clock, *manager_harness.roots)
     with pytest.raises(StorageError, match=r"in use by another process.*log\.dirs"):
         other.open()
-    assert office.disk.list(office.roots[0]) == before
-    office.release()
+    assert manager_harness.disk.list(manager_harness.roots[0]) == before
+    manager_harness.release()
     other.open()
     other.release()
 
@@ -68,26 +68,26 @@ def test_locked_directory_is_rejected_with_a_hint(office: LogManagerHarness) -> 
     [({"cluster_id": "another"}, f"belongs to cluster.id {CLUSTER}"), ({"node_id": 2}, "belongs to node.id 1")],
 )
 def test_directory_of_another_cluster_or_node_is_rejected(
-    office: LogManagerHarness, identity: dict[str, Any], text: str
+    manager_harness: LogManagerHarness, identity: dict[str, Any], text: str
 ) -> None:
-    fill(office.manager.create("t", 0, ID_A), clock=office.clock)
-    office.release()
-    before = office.file("meta.properties")
+    fill(manager_harness.manager.create("t", 0, ID_A), clock=manager_harness.clock)
+    manager_harness.release()
+    before = manager_harness.file("meta.properties")
     with pytest.raises(StorageError, match=text):
-        office.open(**identity)
-    assert office.file("meta.properties") == before
-    log = office.open().get("t", 0)
+        manager_harness.open(**identity)
+    assert manager_harness.file("meta.properties") == before
+    log = manager_harness.open().get("t", 0)
     assert log is not None
     assert log.log_end_offset == 3
 
 
-def test_meta_properties_version_0_is_upgraded(office: LogManagerHarness) -> None:
-    office.disk.make_directories(office.roots[0])
+def test_meta_properties_version_0_is_upgraded(manager_harness: LogManagerHarness) -> None:
+    manager_harness.disk.make_directories(manager_harness.roots[0])
     text = f"#\n#Mon Nov 23 09:50:09 UTC 2026\nversion=0\nbroker.id=1\ncluster.id={CLUSTER}\n"
-    office.disk.write_file_atomically(f"{office.roots[0]}/meta.properties", text.encode())
-    office.open()
-    assert "node.id=1\n" in office.file("meta.properties")
-    assert "broker.id" not in office.file("meta.properties")
+    manager_harness.disk.write_file_atomically(f"{manager_harness.roots[0]}/meta.properties", text.encode())
+    manager_harness.open()
+    assert "node.id=1\n" in manager_harness.file("meta.properties")
+    assert "broker.id" not in manager_harness.file("meta.properties")
 
 
 @pytest.mark.skipif("os.geteuid() == 0", reason="root may write anywhere")
@@ -183,10 +183,10 @@ def test_parallel_loading_works_with_more_threads_than_open_files(
     clock: ManualClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(log_loader, "_GRACE_LOGS", 0)
-    office = LogManagerHarness(RealDisk(), clock, f"{tmp_path}/a")
+    manager_harness = LogManagerHarness(RealDisk(), clock, f"{tmp_path}/a")
     for partition in range(8):
-        fill(office.manager.create("t", partition, ID_A), clock=clock)
-    office.release()
+        fill(manager_harness.manager.create("t", partition, ID_A), clock=clock)
+    manager_harness.release()
     home = ManagedLogDirectory(f"{tmp_path}/a", SlowDisk(RealDisk()), SystemClock(), max_open_files=2)
     home.open(CLUSTER, 1, SeededEntropy(1))
     logs = load_directory(home, LogConfig(), RealThreads(), 8)

@@ -20,46 +20,46 @@ def bounded(room: int) -> tuple[LogHarness, MemoryDisk]:
     """Return a log on a memory disk that has `room` free bytes."""
     disk = MemoryDisk(clock=ManualClock(time_ms=NOW))
     disk.make_directories("/data")
-    bench = LogHarness(disk, ManualClock(time_ms=NOW), "/data").configure(index_interval_bytes=1 << 20)
-    log = bench.log
+    log_harness = LogHarness(disk, ManualClock(time_ms=NOW), "/data").configure(index_interval_bytes=1 << 20)
+    log = log_harness.log
     log.log_dir.memory = MemoryBound(disk.used_bytes + room, lambda: disk.used_bytes)
-    return bench, disk
+    return log_harness, disk
 
 
 @pytest.mark.parametrize("compact", [False, True], ids=["fast path", "full path"])
 def test_append_is_rejected_one_byte_over_the_limit(compact: bool) -> None:
-    bench, _ = bounded(2 * KIB)
-    bench.configure(cleanup_policy=("compact",) if compact else ("delete",))
-    assert bench.try_append(sized_batch(KIB)).error is ErrorCode.NONE
-    result = bench.try_append(sized_batch(KIB + 1))
+    log_harness, _ = bounded(2 * KIB)
+    log_harness.configure(cleanup_policy=("compact",) if compact else ("delete",))
+    assert log_harness.try_append(sized_batch(KIB)).error is ErrorCode.NONE
+    result = log_harness.try_append(sized_batch(KIB + 1))
     assert result.error is ErrorCode.KAFKA_STORAGE_ERROR
     assert "--data" in (result.message or "")
-    assert bench.try_append(sized_batch(KIB)).error is ErrorCode.NONE
-    assert bench.try_append(sized_batch(100)).error is ErrorCode.KAFKA_STORAGE_ERROR
-    assert bench.read_all() == [0, 1]
-    assert not bench.log.offline
+    assert log_harness.try_append(sized_batch(KIB)).error is ErrorCode.NONE
+    assert log_harness.try_append(sized_batch(100)).error is ErrorCode.KAFKA_STORAGE_ERROR
+    assert log_harness.read_all() == [0, 1]
+    assert not log_harness.log.offline
 
 
 def test_warning_is_logged_once_until_memory_is_free_again(caplog: pytest.LogCaptureFixture) -> None:
-    bench, disk = bounded(2 * KIB)
-    assert bench.log.log_dir.memory is not None
+    log_harness, disk = bounded(2 * KIB)
+    assert log_harness.log.log_dir.memory is not None
     with caplog.at_level(logging.WARNING):
-        bench.append(sized_batch(2 * KIB))
+        log_harness.append(sized_batch(2 * KIB))
         for _ in range(3):
-            assert bench.try_append(sized_batch(KIB)).error is ErrorCode.KAFKA_STORAGE_ERROR
+            assert log_harness.try_append(sized_batch(KIB)).error is ErrorCode.KAFKA_STORAGE_ERROR
         assert len(caplog.records) == 1
         assert "--data DIR" in caplog.text
         assert "blumfeld.memory.max.bytes" in caplog.text
-        bench.log.log_dir.memory.max_bytes = disk.used_bytes * 2
-        bench.append(sized_batch(100))
-        bench.log.log_dir.memory.max_bytes = disk.used_bytes
-        assert bench.try_append(sized_batch(KIB)).error is ErrorCode.KAFKA_STORAGE_ERROR
+        log_harness.log.log_dir.memory.max_bytes = disk.used_bytes * 2
+        log_harness.append(sized_batch(100))
+        log_harness.log.log_dir.memory.max_bytes = disk.used_bytes
+        assert log_harness.try_append(sized_batch(KIB)).error is ErrorCode.KAFKA_STORAGE_ERROR
     assert len(caplog.records) == 2
 
 
 def test_coordinators_have_a_reserve_and_the_metadata_log_has_no_limit() -> None:
-    bench, _ = bounded(0)
-    bound = bench.log.log_dir.memory
+    log_harness, _ = bounded(0)
+    bound = log_harness.log.log_dir.memory
     assert bound is not None
     bound.max_bytes = 8 * KIB
     used = bound._used_bytes()
@@ -68,15 +68,15 @@ def test_coordinators_have_a_reserve_and_the_metadata_log_has_no_limit() -> None
     assert bound.rejects(room + 1)
     assert not bound.rejects(room + KIB, reserve=True)
     assert bound.rejects(room + KIB + 1, reserve=True)
-    log = bench.log
+    log = log_harness.log
     bound.max_bytes = used
     batch = sized_batch(2 * KIB, leader_epoch=1)
     assert log.append_as_leader(batch, 1, now_ms=NOW, origin="raft").error is ErrorCode.NONE
 
 
 def test_deleted_files_in_memory_are_freed_without_delay() -> None:
-    bench, disk = bounded(0)
-    home = bench.log.log_dir
+    log_harness, disk = bounded(0)
+    home = log_harness.log.log_dir
     before = disk.used_bytes
     disk.write_file_atomically("/data/old", bytes(5000))
     home.schedule_deletion("/data/old", NOW + 60_000, DeletionCause.MARKED)

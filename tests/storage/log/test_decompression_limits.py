@@ -32,13 +32,13 @@ def bomb(size: int, codec: Codec) -> bytearray:
 
 @pytest.mark.parametrize("codec", CODECS, ids=lambda codec: codec.name)
 @pytest.mark.parametrize("settings", OPENING, ids=lambda settings: next(iter(settings)))
-def test_decompressed_size_limit_is_exact(bench: LogHarness, settings: dict[str, Any], codec: Codec) -> None:
-    bench.configure(max_decompressed_bytes=MIB, segment_bytes=8 * MIB, max_message_bytes=8 * MIB, **settings)
-    bench.append(bomb(MIB, codec))
-    result = bench.try_append(bomb(MIB + 1, codec))
+def test_decompressed_size_limit_is_exact(log_harness: LogHarness, settings: dict[str, Any], codec: Codec) -> None:
+    log_harness.configure(max_decompressed_bytes=MIB, segment_bytes=8 * MIB, max_message_bytes=8 * MIB, **settings)
+    log_harness.append(bomb(MIB, codec))
+    result = log_harness.try_append(bomb(MIB + 1, codec))
     assert result.error is ErrorCode.CORRUPT_MESSAGE
     assert str(MIB) in (result.message or "")
-    assert bench.log.log_end_offset == 1
+    assert log_harness.log.log_end_offset == 1
 
 
 @pytest.mark.parametrize(
@@ -56,55 +56,57 @@ def test_limit_follows_max_message_bytes_unless_it_is_set(settings, overrides, l
 
 
 def test_accepted_batch_is_found_by_timestamp_after_the_limit_is_lowered(
-    bench: LogHarness, monkeypatch: pytest.MonkeyPatch
+    log_harness: LogHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(log_config, "DEFAULT_DECOMPRESSED_BYTES", MIB)
     large = bomb(MIB + 1, Codec.ZSTD)
-    bench.configure(segment_bytes=8 * MIB, max_message_bytes=2 * MIB)
-    bench.append(bytearray(large))
-    bench.configure(max_message_bytes=MIB)
-    assert bench.try_append(large).error is ErrorCode.CORRUPT_MESSAGE
+    log_harness.configure(segment_bytes=8 * MIB, max_message_bytes=2 * MIB)
+    log_harness.append(bytearray(large))
+    log_harness.configure(max_message_bytes=MIB)
+    assert log_harness.try_append(large).error is ErrorCode.CORRUPT_MESSAGE
     for explicit in (None, MIB):
-        found = bench.configure(max_decompressed_bytes=explicit).look_up(NOW)
+        found = log_harness.configure(max_decompressed_bytes=explicit).look_up(NOW)
         assert found is not None
         assert found.offset == 0
 
 
 @pytest.mark.parametrize(("size", "codec"), [(1000, Codec.ZSTD), (1001, Codec.NONE)])
 def test_batch_is_not_compressed_beyond_what_can_be_read(
-    bench: LogHarness, monkeypatch: pytest.MonkeyPatch, size: int, codec: Codec
+    log_harness: LogHarness, monkeypatch: pytest.MonkeyPatch, size: int, codec: Codec
 ) -> None:
     monkeypatch.setattr(record_validator, "MAX_DECOMPRESSED_BYTES", 1000)
-    bench.configure(compression_type="zstd")
-    result = record_validator.validate_records(RecordBatch(bomb(size, Codec.NONE)), bench.config, NOW, from_client=True)
+    log_harness.configure(compression_type="zstd")
+    result = record_validator.validate_records(
+        RecordBatch(bomb(size, Codec.NONE)), log_harness.config, NOW, from_client=True
+    )
     assert result.error is ErrorCode.NONE
     assert (Codec.NONE if result.rewritten is None else RecordBatch(result.rewritten).codec) == codec
 
 
-def test_batch_with_too_many_records_is_rejected(bench: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_batch_with_too_many_records_is_rejected(log_harness: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     for module in (log_validator, record_validator):
         monkeypatch.setattr(module, "MAX_DECODED_RECORDS", 100)
-    bench.configure(cleanup_policy=("compact",))
-    bench.append(batch(count=100))
-    result = bench.try_append(batch(count=101))
+    log_harness.configure(cleanup_policy=("compact",))
+    log_harness.append(batch(count=100))
+    result = log_harness.try_append(batch(count=101))
     assert result.error is ErrorCode.CORRUPT_MESSAGE
     assert "101 records" in (result.message or "")
 
 
-def test_number_of_record_errors_is_limited(bench: LogHarness) -> None:
-    bench.configure(cleanup_policy=("compact",))
-    result = bench.try_append(batch(count=1500, key=None))
+def test_number_of_record_errors_is_limited(log_harness: LogHarness) -> None:
+    log_harness.configure(cleanup_policy=("compact",))
+    result = log_harness.try_append(batch(count=1500, key=None))
     assert result.error is ErrorCode.INVALID_RECORD
     assert len(result.record_errors) == 1000
 
 
 @pytest.mark.slow
-def test_timestamp_lookup_skips_a_decompression_bomb_in_bounded_memory(bench: LogHarness) -> None:
-    bench.configure(max_decompressed_bytes=MIB, segment_bytes=8 * MIB, validate_records=False)
-    bench.append(bomb(64 * MIB, Codec.ZSTD))
-    bench.append(batch(b"after", timestamp=NOW + 1))
+def test_timestamp_lookup_skips_a_decompression_bomb_in_bounded_memory(log_harness: LogHarness) -> None:
+    log_harness.configure(max_decompressed_bytes=MIB, segment_bytes=8 * MIB, validate_records=False)
+    log_harness.append(bomb(64 * MIB, Codec.ZSTD))
+    log_harness.append(batch(b"after", timestamp=NOW + 1))
     tracemalloc.start()
-    found = bench.look_up(NOW)
+    found = log_harness.look_up(NOW)
     peak = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
     assert found is not None

@@ -28,31 +28,31 @@ def faulty(seed: int) -> LogHarness:
     disk = FaultyDisk(seed)
     disk.make_directories("/data")
     disk.sync_directory("/")
-    bench = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
-    return bench.configure(segment_bytes=4000, index_interval_bytes=500)
+    log_harness = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
+    return log_harness.configure(segment_bytes=4000, index_interval_bytes=500)
 
 
-def power_cut(bench: LogHarness) -> None:
-    assert isinstance(bench.disk, FaultyDisk)
-    bench.kill()
-    bench.disk.crash()
+def power_cut(log_harness: LogHarness) -> None:
+    assert isinstance(log_harness.disk, FaultyDisk)
+    log_harness.kill()
+    log_harness.disk.crash()
 
 
 @pytest.mark.parametrize("seed", range(40))
 def test_flushed_records_survive_a_power_loss(seed: int) -> None:
-    bench = faulty(seed)
-    bench.open(topic_id=TOPIC_ID)
+    log_harness = faulty(seed)
+    log_harness.open(topic_id=TOPIC_ID)
     for number in range(10 + seed % 7):
         data = sized_batch(600 + 37 * number, producer_id=1, producer_epoch=0, base_sequence=number)
-        bench.append(data, epoch=number // 4)
-    flushed = bench.log.flush()
-    assert flushed == bench.log.recovery_point == bench.log.log_end_offset
-    producer = bench.log.producers.by_id[1].as_tuple()
-    epochs = bench.log.epochs.entries
-    bench.fill(seed % 5)
-    power_cut(bench)
-    log = bench.open(recovery_point=flushed)
-    found = bench.read_all()
+        log_harness.append(data, epoch=number // 4)
+    flushed = log_harness.log.flush()
+    assert flushed == log_harness.log.recovery_point == log_harness.log.log_end_offset
+    producer = log_harness.log.producers.by_id[1].as_tuple()
+    epochs = log_harness.log.epochs.entries
+    log_harness.fill(seed % 5)
+    power_cut(log_harness)
+    log = log_harness.open(recovery_point=flushed)
+    found = log_harness.read_all()
     assert found == list(range(len(found)))
     assert len(found) >= flushed
     assert log.topic_id == TOPIC_ID
@@ -62,105 +62,107 @@ def test_flushed_records_survive_a_power_loss(seed: int) -> None:
 
 @pytest.mark.parametrize("seed", range(40))
 def test_power_loss_after_a_clean_shutdown_changes_nothing(seed: int) -> None:
-    bench = faulty(seed)
-    bench.fill(3 + seed % 9, epoch=2)
-    bench.append(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=0), epoch=4)
+    log_harness = faulty(seed)
+    log_harness.fill(3 + seed % 9, epoch=2)
+    log_harness.append(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=0), epoch=4)
     if seed % 3 == 0:
-        bench.log.truncate_to(3)
-    end = bench.log.log_end_offset
-    epochs = bench.log.epochs.entries
-    bench.log.close()
-    assert bench.log.log_dir.error is None
-    power_cut(bench)
-    log = bench.open(clean=True)
+        log_harness.log.truncate_to(3)
+    end = log_harness.log.log_end_offset
+    epochs = log_harness.log.epochs.entries
+    log_harness.log.close()
+    assert log_harness.log.log_dir.error is None
+    power_cut(log_harness)
+    log = log_harness.open(clean=True)
     assert log.log_end_offset == end
     assert log.epochs.entries == epochs
-    assert bench.read_all() == list(range(end))
-    assert bench.append().base_offset == end
+    assert log_harness.read_all() == list(range(end))
+    assert log_harness.append().base_offset == end
 
 
 @pytest.mark.parametrize("seed", range(20))
 def test_partial_flush_persists_records_below_its_offset(seed: int) -> None:
-    bench = faulty(seed)
-    bench.fill(12)
-    assert bench.log.flush(8) == 8
-    power_cut(bench)
-    bench.open(recovery_point=8)
-    assert bench.read_all()[:8] == list(range(8))
+    log_harness = faulty(seed)
+    log_harness.fill(12)
+    assert log_harness.log.flush(8) == 8
+    power_cut(log_harness)
+    log_harness.open(recovery_point=8)
+    assert log_harness.read_all()[:8] == list(range(8))
 
 
 @pytest.mark.parametrize("up_to", range(13))
 def test_partial_flush_syncs_only_the_segments_with_records_below_its_offset(up_to: int, monkeypatch) -> None:
-    bench, synced = faulty(0), []
-    bench.fill(12)
-    starts = [segment.base_offset for segment in bench.log.segments]
+    log_harness, synced = faulty(0), []
+    log_harness.fill(12)
+    starts = [segment.base_offset for segment in log_harness.log.segments]
     monkeypatch.setattr(FaultyFile, "sync", lambda file: synced.append(file.path.rpartition("/")[2]))
-    assert (len(starts) > 2, bench.log.flush(up_to)) == (True, up_to)
+    assert (len(starts) > 2, log_harness.log.flush(up_to)) == (True, up_to)
     assert [name for name in synced if name.endswith(".log")] == [f"{each:020}.log" for each in starts if each < up_to]
 
 
 @pytest.mark.parametrize("history", ["appended", "truncated", "truncated and flushed"])
 def test_a_roll_waits_for_a_sync_of_the_data_only_after_an_unsynced_truncation(history: str, monkeypatch) -> None:
-    bench, synced = faulty(0), []
-    bench.fill(3)
-    first = f"{bench.log.directory}/{0:020}.log"
+    log_harness, synced = faulty(0), []
+    log_harness.fill(3)
+    first = f"{log_harness.log.directory}/{0:020}.log"
     if "truncated" in history:
-        bench.log.truncate_to(2)
+        log_harness.log.truncate_to(2)
     if "flushed" in history:
-        bench.log.flush()
+        log_harness.log.flush()
     monkeypatch.setattr(FaultyFile, "sync", lambda file: synced.append(file.path))
     for _ in range(2):
-        bench.log.roll()
-        bench.append()
+        log_harness.log.roll()
+        log_harness.append()
     assert [path for path in synced if path.endswith(".log")] == ([first] if history == "truncated" else [])
 
 
-def test_flushing_twice_syncs_once(bench: LogHarness) -> None:
-    bench.fill(3)
-    assert bench.log.flush() == 3
-    before = bench.log.epochs_written
-    assert bench.log.flush() == 3
-    assert bench.log.flush(99) == 3
-    assert bench.log.epochs_written == before
+def test_flushing_twice_syncs_once(log_harness: LogHarness) -> None:
+    log_harness.fill(3)
+    assert log_harness.log.flush() == 3
+    before = log_harness.log.epochs_written
+    assert log_harness.log.flush() == 3
+    assert log_harness.log.flush(99) == 3
+    assert log_harness.log.epochs_written == before
 
 
 def test_a_failed_flush_takes_the_directory_offline() -> None:
-    bench = faulty(1)
-    bench.fill(3)
-    assert isinstance(bench.disk, FaultyDisk)
-    bench.disk.inject(5, operation="sync", times=None)
+    log_harness = faulty(1)
+    log_harness.fill(3)
+    assert isinstance(log_harness.disk, FaultyDisk)
+    log_harness.disk.inject(5, operation="sync", times=None)
     with pytest.raises(OSError, match="Input/output"):
-        bench.log.flush()
-    assert bench.log.recovery_point == 0
-    assert bench.log.offline
+        log_harness.log.flush()
+    assert log_harness.log.recovery_point == 0
+    assert log_harness.log.offline
     with pytest.raises(OSError, match="Input/output"):
-        bench.log.flush()
+        log_harness.log.flush()
 
 
-def test_truncation_during_a_flush_is_not_a_disk_error(bench: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_truncation_during_a_flush_is_not_a_disk_error(
+    log_harness: LogHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The truncation deletes the producer snapshot that the flush is about to sync."""
-    bench.configure(segment_bytes=4000)
-    bench.fill(10)
+    log_harness.configure(segment_bytes=4000)
+    log_harness.fill(10)
     path, cuts = Snapshots.path, [3]
 
     def cut_first(self: Snapshots, offset: int) -> str:
         if cuts:
-            bench.log.truncate_to(cuts.pop())
+            log_harness.log.truncate_to(cuts.pop())
         return path(self, offset)
 
     monkeypatch.setattr(Snapshots, "path", cut_first)
-    bench.log.flush()
+    log_harness.log.flush()
     assert not cuts
-    assert bench.log.log_dir.error is None
-    assert bench.log.flush() == bench.log.recovery_point == 3
-    bench.append()
+    assert log_harness.log.log_dir.error is None
+    assert log_harness.log.flush() == log_harness.log.recovery_point == 3
+    log_harness.append()
 
 
-def test_close_writes_a_snapshot_and_trims_the_indexes(bench: LogHarness) -> None:
-    bench.configure(segment_bytes=4000)
-    bench.fill(10)
-    bench.log.close()
-    assert bench.names() == [
+def test_close_writes_a_snapshot_and_trims_the_indexes(log_harness: LogHarness) -> None:
+    log_harness.configure(segment_bytes=4000)
+    log_harness.fill(10)
+    log_harness.log.close()
+    assert log_harness.names() == [
         "00000000000000000000.index",
         "00000000000000000000.log",
         "00000000000000000000.timeindex",
@@ -175,14 +177,14 @@ def test_close_writes_a_snapshot_and_trims_the_indexes(bench: LogHarness) -> Non
         "00000000000000000010.snapshot",
         "leader-epoch-checkpoint",
     ]
-    assert bench.disk.size(f"{bench.directory}/00000000000000000008.index") == 0
-    assert bench.disk.size(f"{bench.directory}/00000000000000000008.timeindex") == 12
+    assert log_harness.disk.size(f"{log_harness.directory}/00000000000000000008.index") == 0
+    assert log_harness.disk.size(f"{log_harness.directory}/00000000000000000008.timeindex") == 12
 
 
-def test_empty_log_has_only_a_segment_and_partition_metadata(bench: LogHarness) -> None:
-    bench.open(topic_id=TOPIC_ID)
-    bench.restart(topic_id=TOPIC_ID)
-    assert bench.names() == ["00000000000000000000.log", "partition.metadata"]
+def test_empty_log_has_only_a_segment_and_partition_metadata(log_harness: LogHarness) -> None:
+    log_harness.open(topic_id=TOPIC_ID)
+    log_harness.restart(topic_id=TOPIC_ID)
+    assert log_harness.names() == ["00000000000000000000.log", "partition.metadata"]
 
 
 # Group commit.
@@ -231,32 +233,32 @@ def test_concurrent_waiters_share_one_sync(
 ) -> None:
     gated = GatedDisk(disk)
     disk.make_directories(str(tmp_path))
-    bench = LogHarness(gated, clock, str(tmp_path))
+    log_harness = LogHarness(gated, clock, str(tmp_path))
     commit = GroupCommit(executor)
-    bench.fill(1)
-    first = commit.request(bench.log, 1)
+    log_harness.fill(1)
+    first = commit.request(log_harness.log, 1)
     assert gated.waiting.wait(TIMEOUT_S)
     later = []
     for number in range(2, 12):
-        bench.fill(1)
-        later.append(commit.request(bench.log, number))
+        log_harness.fill(1)
+        later.append(commit.request(log_harness.log, number))
     assert not first.done()
     gated.gate.release(2)
     assert first.result(TIMEOUT_S) == 1, "a running sync must not cover later appends"
     assert [future.result(TIMEOUT_S) for future in later] == [11] * 10
     assert gated.syncs == 2
-    assert commit.request(bench.log, 11).done()
-    bench.stop()
+    assert commit.request(log_harness.log, 11).done()
+    log_harness.stop()
 
 
 def test_sync_failure_is_raised_to_waiters(executor: ThreadPoolExecutor) -> None:
-    bench = faulty(1)
+    log_harness = faulty(1)
     commit = GroupCommit(executor)
-    bench.fill(1)
-    assert isinstance(bench.disk, FaultyDisk)
-    bench.disk.inject(5, operation="sync", times=None)
+    log_harness.fill(1)
+    assert isinstance(log_harness.disk, FaultyDisk)
+    log_harness.disk.inject(5, operation="sync", times=None)
     with pytest.raises(OSError, match="Input/output"):
-        commit.request(bench.log, 1).result(TIMEOUT_S)
+        commit.request(log_harness.log, 1).result(TIMEOUT_S)
 
 
 def test_cancelled_waiter_does_not_block_the_others(
@@ -264,20 +266,20 @@ def test_cancelled_waiter_does_not_block_the_others(
 ) -> None:
     gated = GatedDisk(disk)
     disk.make_directories(str(tmp_path))
-    bench = LogHarness(gated, clock, str(tmp_path))
+    log_harness = LogHarness(gated, clock, str(tmp_path))
     commit = GroupCommit(executor)
-    bench.fill(1)
-    first = commit.request(bench.log, 1)
+    log_harness.fill(1)
+    first = commit.request(log_harness.log, 1)
     assert gated.waiting.wait(TIMEOUT_S)
     assert not first.cancel(), "a running flush cannot be cancelled"
-    bench.fill(2)
-    given_up, patient = commit.request(bench.log, 2), commit.request(bench.log, 3)
+    log_harness.fill(2)
+    given_up, patient = commit.request(log_harness.log, 2), commit.request(log_harness.log, 3)
     assert given_up.cancel()
     gated.gate.release(3)
     assert (first.result(TIMEOUT_S), patient.result(TIMEOUT_S)) == (1, 3)
-    bench.fill(1)
-    assert commit.request(bench.log, 4).result(TIMEOUT_S) == 4
-    bench.stop()
+    log_harness.fill(1)
+    assert commit.request(log_harness.log, 4).result(TIMEOUT_S) == 4
+    log_harness.stop()
 
 
 def test_flush_started_during_a_truncation_does_not_cover_later_appends(
@@ -286,57 +288,57 @@ def test_flush_started_during_a_truncation_does_not_cover_later_appends(
     """The flush saw the old log end offset, but records appended up to that offset later are not flushed."""
     gated = GatedDisk(disk)
     disk.make_directories(str(tmp_path))
-    bench = LogHarness(gated, clock, str(tmp_path))
+    log_harness = LogHarness(gated, clock, str(tmp_path))
     gated.gate.release()
-    bench.fill(10)
-    bench.log.flush()
-    bench.fill(2)
+    log_harness.fill(10)
+    log_harness.log.flush()
+    log_harness.fill(2)
     gated.waiting.clear()
     cut, flushes = Segment.truncate_to, []
 
     def flush_first(self: Segment, offset: int) -> int:
-        flushes.append(executor.submit(bench.log.flush))
+        flushes.append(executor.submit(log_harness.log.flush))
         assert gated.waiting.wait(TIMEOUT_S)
         return cut(self, offset)
 
     monkeypatch.setattr(Segment, "truncate_to", flush_first)
-    bench.log.truncate_to(4)
+    log_harness.log.truncate_to(4)
     gated.gate.release(2)
     flushes[0].result(TIMEOUT_S)
-    assert bench.log.recovery_point == bench.log.log_end_offset == 4
-    bench.fill(8)
-    assert bench.log.recovery_point == 4
-    assert bench.log.flush() == 12
-    bench.stop()
+    assert log_harness.log.recovery_point == log_harness.log.log_end_offset == 4
+    log_harness.fill(8)
+    assert log_harness.log.recovery_point == 4
+    assert log_harness.log.flush() == 12
+    log_harness.stop()
 
 
-def test_appends_continue_during_a_flush(bench: LogHarness, executor: ThreadPoolExecutor) -> None:
+def test_appends_continue_during_a_flush(log_harness: LogHarness, executor: ThreadPoolExecutor) -> None:
     commit = GroupCommit(executor)
-    bench.configure(segment_bytes=20_000)
+    log_harness.configure(segment_bytes=20_000)
     futures = []
     for number in range(200):
-        bench.append(sized_batch(500))
-        futures.append((number + 1, commit.request(bench.log, number + 1)))
+        log_harness.append(sized_batch(500))
+        futures.append((number + 1, commit.request(log_harness.log, number + 1)))
     for offset, future in futures:
         assert future.result(TIMEOUT_S) >= offset
-    assert bench.read_all() == list(range(200))
+    assert log_harness.read_all() == list(range(200))
 
 
-def test_flush_closes_the_files_that_it_replaces(bench: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_flush_closes_the_files_that_it_replaces(log_harness: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     def open_and_record(path, **options):
         files[path] = Mock(wraps=open_file(path, **options)) if path.endswith(".tmp") else open_file(path, **options)
         return files[path]
 
-    bench.append(epoch=3)
-    files, open_file = {}, bench.disk.open
-    monkeypatch.setattr(type(bench.disk), "open", staticmethod(open_and_record))
-    bench.log.flush()
-    files[f"{bench.directory}/leader-epoch-checkpoint.tmp"].close.assert_called_once()
+    log_harness.append(epoch=3)
+    files, open_file = {}, log_harness.disk.open
+    monkeypatch.setattr(type(log_harness.disk), "open", staticmethod(open_and_record))
+    log_harness.log.flush()
+    files[f"{log_harness.directory}/leader-epoch-checkpoint.tmp"].close.assert_called_once()
 
 
-def test_changed_flush_interval_applies_to_records_that_are_not_yet_flushed(bench: LogHarness) -> None:
-    bench.append()
-    bench.configure(flush_ms=1000)
-    assert bench.log in bench.log.log_dir.dirty
-    bench.configure(flush_ms=FOREVER)
-    assert bench.log not in bench.log.log_dir.dirty
+def test_changed_flush_interval_applies_to_records_that_are_not_yet_flushed(log_harness: LogHarness) -> None:
+    log_harness.append()
+    log_harness.configure(flush_ms=1000)
+    assert log_harness.log in log_harness.log.log_dir.dirty
+    log_harness.configure(flush_ms=FOREVER)
+    assert log_harness.log not in log_harness.log.log_dir.dirty

@@ -52,10 +52,13 @@ def test_a_tolerated_framing_is_stored_in_the_standard_framing(name):
 
 
 @pytest.mark.parametrize("name", REJECTED | OVERLOOKED)
-def test_any_other_framing_is_not_appended(bench, name):
-    bench.configure(segment_bytes=1 << 20, max_message_bytes=1 << 20)
-    assert bench.try_append(bytearray(batch_of(name))).error in (ErrorCode.INVALID_RECORD, ErrorCode.CORRUPT_MESSAGE)
-    assert bench.log.log_end_offset == 0
+def test_any_other_framing_is_not_appended(log_harness, name):
+    log_harness.configure(segment_bytes=1 << 20, max_message_bytes=1 << 20)
+    assert log_harness.try_append(bytearray(batch_of(name))).error in (
+        ErrorCode.INVALID_RECORD,
+        ErrorCode.CORRUPT_MESSAGE,
+    )
+    assert log_harness.log.log_end_offset == 0
 
 
 @pytest.mark.parametrize(
@@ -85,16 +88,16 @@ def test_the_event_loop_gives_the_same_verdict_or_leaves_it_to_a_thread():
 
 
 @pytest.mark.parametrize("name", STORED_BY_EARLIER_RELEASES + STORED_BY_KAFKA)
-def test_a_stored_batch_is_replicated_read_and_compacted(bench, name):
-    bench.configure(cleanup_policy=("compact",), segment_bytes=1 << 20)
-    log = bench.log
-    assert not bench.follow(bytearray(batch_of(name))).error
+def test_a_stored_batch_is_replicated_read_and_compacted(log_harness, name):
+    log_harness.configure(cleanup_policy=("compact",), segment_bytes=1 << 20)
+    log = log_harness.log
+    assert not log_harness.follow(bytearray(batch_of(name))).error
     log.roll()
     log.update_high_watermark(log.log_end_offset)
-    assert list(read_records(first_batch(bench.read(0).records))) == RECORDS
+    assert list(read_records(first_batch(log_harness.read(0).records))) == RECORDS
     for step in CompactionRound(find_cleanable_range(log, 0, NOW), NOW, CompactionLimits()).steps():
         step()
-    assert list(read_records(first_batch(bench.read(0).records))) == RECORDS[-700:]
+    assert list(read_records(first_batch(log_harness.read(0).records))) == RECORDS[-700:]
 
 
 @pytest.mark.parametrize("name", STORED_BY_KAFKA)

@@ -35,11 +35,11 @@ def test_broken_invariant_is_asserted(clock, change, name, value, message):
 
 
 @pytest.mark.parametrize("subject", ["segments", "leader epochs"])
-def test_disorder_in_the_middle_of_a_log_is_asserted(bench, subject):
+def test_disorder_in_the_middle_of_a_log_is_asserted(log_harness, subject):
     for epoch in range(4):
-        bench.log.roll()
-        bench.append(epoch=epoch)
-    items = bench.log.segments if subject == "segments" else bench.log.epochs.entries
+        log_harness.log.roll()
+        log_harness.append(epoch=epoch)
+    items = log_harness.log.segments if subject == "segments" else log_harness.log.epochs.entries
     items[1], items[2] = items[2], items[1]
     with pytest.raises(AssertionError, match=f"the {subject} of .* are out of order"):
-        invariants.check(bench.log)
+        invariants.check(log_harness.log)

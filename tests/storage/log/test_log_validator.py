@@ -60,85 +60,87 @@ INVALID_BATCHES: dict[str, tuple[Callable[[], bytearray], ErrorCode]] = {
 
 
 @pytest.mark.parametrize("what", INVALID_BATCHES)
-def test_invalid_batches_are_rejected(bench: LogHarness, what: str) -> None:
-    bench.configure(
+def test_invalid_batches_are_rejected(log_harness: LogHarness, what: str) -> None:
+    log_harness.configure(
         max_message_bytes=2000, message_timestamp_after_max_ms=10_000, message_timestamp_before_max_ms=20_000
     )
-    bench.append()
+    log_harness.append()
     make, error = INVALID_BATCHES[what]
-    result = bench.try_append(make())
+    result = log_harness.try_append(make())
     assert result.error is error, result
     assert result.message
-    assert bench.log.log_end_offset == 1
-    assert bench.append(batch(b"next")).base_offset == 1
-    assert bench.read_all() == [0, 1]
+    assert log_harness.log.log_end_offset == 1
+    assert log_harness.append(batch(b"next")).base_offset == 1
+    assert log_harness.read_all() == [0, 1]
 
 
-def test_limits_are_inclusive(bench: LogHarness) -> None:
-    bench.configure(
+def test_limits_are_inclusive(log_harness: LogHarness) -> None:
+    log_harness.configure(
         max_message_bytes=2000, message_timestamp_after_max_ms=10_000, message_timestamp_before_max_ms=20_000
     )
-    bench.append(sized_batch(2000))
-    bench.append(batch(b"a", timestamp=NOW + 10_000))
-    bench.append(batch(b"a", timestamp=NOW - 20_000))
-    bench.append(batch(b"a", timestamp=-1))
+    log_harness.append(sized_batch(2000))
+    log_harness.append(batch(b"a", timestamp=NOW + 10_000))
+    log_harness.append(batch(b"a", timestamp=NOW - 20_000))
+    log_harness.append(batch(b"a", timestamp=-1))
 
 
-def test_invalid_records_are_listed_in_record_errors(bench: LogHarness) -> None:
-    bench.configure(message_timestamp_after_max_ms=1000)
+def test_invalid_records_are_listed_in_record_errors(log_harness: LogHarness) -> None:
+    log_harness.configure(message_timestamp_after_max_ms=1000)
     records = [Record(i, NOW + 600 * i, None, b"") for i in range(4)]
-    result = bench.try_append(bytearray(build_batch(records)))
+    result = log_harness.try_append(bytearray(build_batch(records)))
     assert result.error is ErrorCode.INVALID_TIMESTAMP
     assert [index for index, _ in result.record_errors] == [2, 3]
 
 
-def test_a_set_of_batches_larger_than_a_segment(bench: LogHarness) -> None:
-    bench.configure(segment_bytes=2000)
-    result = bench.try_append(sized_batch(1500) + sized_batch(1500))
+def test_a_set_of_batches_larger_than_a_segment(log_harness: LogHarness) -> None:
+    log_harness.configure(segment_bytes=2000)
+    result = log_harness.try_append(sized_batch(1500) + sized_batch(1500))
     assert result.error is ErrorCode.RECORD_LIST_TOO_LARGE
-    assert bench.try_append(sized_batch(2001)).error is ErrorCode.RECORD_LIST_TOO_LARGE
+    assert log_harness.try_append(sized_batch(2001)).error is ErrorCode.RECORD_LIST_TOO_LARGE
 
 
-def test_compacted_topics_need_keys(bench: LogHarness) -> None:
-    bench.configure(cleanup_policy=("compact",))
-    bench.append(batch(b"a", key=b"k"))
+def test_compacted_topics_need_keys(log_harness: LogHarness) -> None:
+    log_harness.configure(cleanup_policy=("compact",))
+    log_harness.append(batch(b"a", key=b"k"))
     for codec in (Codec.NONE, Codec.ZSTD):
         records = [Record(0, NOW, b"k", b""), Record(1, NOW, None, b""), Record(2, NOW, b"", b"")]
-        result = bench.try_append(bytearray(build_batch(records, codec=codec)))
+        result = log_harness.try_append(bytearray(build_batch(records, codec=codec)))
         assert result.error is ErrorCode.INVALID_RECORD
         assert [index for index, _ in result.record_errors] == [1]
-    assert bench.log.log_end_offset == 1
+    assert log_harness.log.log_end_offset == 1
 
 
 @pytest.mark.parametrize("settings", [{}, {"message_timestamp_after_max_ms": FOREVER}], ids=["bounded", "unbounded"])
-def test_record_timestamps_are_validated_when_batches_are_decoded(bench: LogHarness, settings: dict[str, int]) -> None:
-    bench.configure(cleanup_policy=("compact",), **settings)
-    assert bench.try_append(far_future()).error is ErrorCode.INVALID_TIMESTAMP
-    bench.configure(message_timestamp_type="LogAppendTime")
-    bench.append(far_future())
+def test_record_timestamps_are_validated_when_batches_are_decoded(
+    log_harness: LogHarness, settings: dict[str, int]
+) -> None:
+    log_harness.configure(cleanup_policy=("compact",), **settings)
+    assert log_harness.try_append(far_future()).error is ErrorCode.INVALID_TIMESTAMP
+    log_harness.configure(message_timestamp_type="LogAppendTime")
+    log_harness.append(far_future())
 
 
-def test_undecodable_records_are_rejected_when_batches_are_decoded(bench: LogHarness) -> None:
-    bench.configure(cleanup_policy=("compact",))
+def test_undecodable_records_are_rejected_when_batches_are_decoded(log_harness: LogHarness) -> None:
+    log_harness.configure(cleanup_policy=("compact",))
     broken = batch(b"x" * 400, codec=Codec.ZSTD)
     broken[70:90] = bytes(20)
-    assert bench.try_append(with_crc(broken)).error is ErrorCode.CORRUPT_MESSAGE
-    bench.configure(cleanup_policy=("delete",), compression_type="gzip")
-    assert bench.try_append(broken).error is ErrorCode.CORRUPT_MESSAGE
+    assert log_harness.try_append(with_crc(broken)).error is ErrorCode.CORRUPT_MESSAGE
+    log_harness.configure(cleanup_policy=("delete",), compression_type="gzip")
+    assert log_harness.try_append(broken).error is ErrorCode.CORRUPT_MESSAGE
 
 
-def test_batch_too_large_after_recompression_is_rejected(bench: LogHarness) -> None:
-    bench.configure(compression_type="uncompressed", max_message_bytes=1000)
-    result = bench.try_append(batch(bytes(5000), codec=Codec.GZIP))
+def test_batch_too_large_after_recompression_is_rejected(log_harness: LogHarness) -> None:
+    log_harness.configure(compression_type="uncompressed", max_message_bytes=1000)
+    result = log_harness.try_append(batch(bytes(5000), codec=Codec.GZIP))
     assert result.error is ErrorCode.MESSAGE_TOO_LARGE
 
 
-def test_producer_cannot_set_log_append_time(bench: LogHarness) -> None:
-    bench.configure(message_timestamp_type="LogAppendTime")
-    result = bench.try_append(batch(b"a", timestamp_type=1, max_timestamp=NOW))
+def test_producer_cannot_set_log_append_time(log_harness: LogHarness) -> None:
+    log_harness.configure(message_timestamp_type="LogAppendTime")
+    result = log_harness.try_append(batch(b"a", timestamp_type=1, max_timestamp=NOW))
     assert result.error is ErrorCode.INVALID_TIMESTAMP
 
 
-def test_log_append_time_ignores_producer_timestamps(bench: LogHarness) -> None:
-    bench.configure(message_timestamp_type="LogAppendTime", message_timestamp_after_max_ms=1)
-    bench.append(batch(b"a", timestamp=NOW + 10**9))
+def test_log_append_time_ignores_producer_timestamps(log_harness: LogHarness) -> None:
+    log_harness.configure(message_timestamp_type="LogAppendTime", message_timestamp_after_max_ms=1)
+    log_harness.append(batch(b"a", timestamp=NOW + 10**9))

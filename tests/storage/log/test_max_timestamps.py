@@ -27,83 +27,83 @@ def timed(*timestamps, header=None, base_offset=0, **options):
 
 @pytest.mark.parametrize("header", [-1, 0])
 @pytest.mark.parametrize("codec", [Codec.NONE, Codec.GZIP])
-def test_the_leader_corrects_the_header(bench, codec, header):
-    bench.append(timed(NOW, NOW + 20, NOW + 10, header=header, codec=codec))
-    bench.commit()
-    stored = RecordBatch(bench.bytes_of(f"{0:020}.log"))
+def test_the_leader_corrects_the_header(log_harness, codec, header):
+    log_harness.append(timed(NOW, NOW + 20, NOW + 10, header=header, codec=codec))
+    log_harness.commit()
+    stored = RecordBatch(log_harness.bytes_of(f"{0:020}.log"))
     assert (stored.max_timestamp, stored.is_valid_crc()) == (NOW + 20, True)
-    assert bench.look_up(NOW + 1).offset == bench.look_up(None).offset == 1
+    assert log_harness.look_up(NOW + 1).offset == log_harness.look_up(None).offset == 1
 
 
-def test_records_without_timestamps_are_accepted(bench):
-    bench.append(timed(-1, -1))
-    assert bench.log.active.max_timestamp == -1
+def test_records_without_timestamps_are_accepted(log_harness):
+    log_harness.append(timed(-1, -1))
+    assert log_harness.log.active.max_timestamp == -1
 
 
-def test_an_unset_header_does_not_hide_a_timestamp_in_the_future(bench):
-    bench.configure(message_timestamp_after_max_ms=1000)
-    now = bench.clock.time_ms()
-    assert bench.try_append(timed(now, now + DAY_MS, header=-1)).error is ErrorCode.INVALID_TIMESTAMP
+def test_an_unset_header_does_not_hide_a_timestamp_in_the_future(log_harness):
+    log_harness.configure(message_timestamp_after_max_ms=1000)
+    now = log_harness.clock.time_ms()
+    assert log_harness.try_append(timed(now, now + DAY_MS, header=-1)).error is ErrorCode.INVALID_TIMESTAMP
 
 
 @pytest.mark.parametrize("stored_by", ["leader", "earlier release"])
-def test_an_idempotent_retry_is_written_once(bench, stored_by):
-    now = bench.clock.time_ms()
-    (bench.append if stored_by == "leader" else bench.follow)(timed(now, header=-1, **IDEMPOTENT))
-    log = bench.restart()
+def test_an_idempotent_retry_is_written_once(log_harness, stored_by):
+    now = log_harness.clock.time_ms()
+    (log_harness.append if stored_by == "leader" else log_harness.follow)(timed(now, header=-1, **IDEMPOTENT))
+    log = log_harness.restart()
     assert log.expire_producers(now + 1000) == 0
-    assert bench.append(timed(now, header=-1, **IDEMPOTENT)).duplicate
+    assert log_harness.append(timed(now, header=-1, **IDEMPOTENT)).duplicate
     assert log.expire_producers(now + 2 * DAY_MS) == 1
 
 
 @pytest.mark.parametrize("then", ["nothing", "restart", "reopen"])
-def test_a_follower_indexes_replicated_batches_by_their_records(bench, then):
-    bench.follow(timed(NOW, NOW + 20, header=-1))
-    bench.follow(timed(NOW + 30, header=-1, base_offset=2))
+def test_a_follower_indexes_replicated_batches_by_their_records(log_harness, then):
+    log_harness.follow(timed(NOW, NOW + 20, header=-1))
+    log_harness.follow(timed(NOW + 30, header=-1, base_offset=2))
     if then != "nothing":
-        getattr(bench, then)()
-    assert bench.look_up(NOW + 21).offset == 2
-    bench.log.truncate_to(2)
-    assert bench.log.active.max_timestamp == NOW + 20
+        getattr(log_harness, then)()
+    assert log_harness.look_up(NOW + 21).offset == 2
+    log_harness.log.truncate_to(2)
+    assert log_harness.log.active.max_timestamp == NOW + 20
 
 
 @pytest.mark.parametrize("stop", ["restart", "kill"])
 def test_time_indexes_of_an_earlier_release_are_rebuilt(disk, clock, tmp_path, monkeypatch, stop):
-    office = LogManagerHarness(disk, clock, str(tmp_path))
+    manager_harness = LogManagerHarness(disk, clock, str(tmp_path))
     now = clock.time_ms()
     with monkeypatch.context() as earlier_release:
         earlier_release.setattr(max_timestamps, "is_unset", lambda *_: False)
-        log = office.manager.create("t", 0, ID_A)
+        log = manager_harness.manager.create("t", 0, ID_A)
         log.append_as_leader(timed(now - 30 * DAY_MS), 0, now_ms=now)
         log.append_as_follower(timed(now - 12_000, header=-1, base_offset=1, leader_epoch=0))
         log.roll()
         log.update_high_watermark(2)
-        office.restart()
-        assert look_up(office.manager.create("t", 0, ID_A), now - DAY_MS) is None
+        manager_harness.restart()
+        assert look_up(manager_harness.manager.create("t", 0, ID_A), now - DAY_MS) is None
     disk.remove(f"{tmp_path}/{max_timestamps.MARKER}")
     for _ in range(2):
-        log = getattr(office, stop)().create("t", 0, ID_A)
+        log = getattr(manager_harness, stop)().create("t", 0, ID_A)
         retention.apply(log, now)
         assert log.log_start_offset == 0
         assert look_up(log, now - DAY_MS).offset == 1
     retention.apply(log, now + 8 * DAY_MS)
     assert log.log_start_offset == 2
-    office.release()
+    manager_harness.release()
 
 
-def test_upgrade_rebuilds_the_time_indexes_of_later_logs_and_segments(office, monkeypatch):
+def test_upgrade_rebuilds_the_time_indexes_of_later_logs_and_segments(manager_harness, monkeypatch):
     with monkeypatch.context() as earlier_release:
         earlier_release.setattr(max_timestamps, "is_unset", lambda *_: False)
         for partition in range(2):
-            log = office.manager.create("t", partition, ID_A)
+            log = manager_harness.manager.create("t", partition, ID_A)
             log.append_as_follower(timed(NOW))
             log.roll()
             log.append_as_follower(timed(NOW, base_offset=1))
             log.append_as_follower(timed(NOW + 10 + partition, header=-1, base_offset=2))
             log.roll()
-        office.manager.close(1)
-    office.disk.remove(f"{office.roots[0]}/{max_timestamps.MARKER}")
-    assert [log.segments[1].max_timestamp for log in office.open().logs()] == [NOW + 10, NOW + 11]
+        manager_harness.manager.close(1)
+    manager_harness.disk.remove(f"{manager_harness.roots[0]}/{max_timestamps.MARKER}")
+    assert [log.segments[1].max_timestamp for log in manager_harness.open().logs()] == [NOW + 10, NOW + 11]
 
 
 def test_undecodable_batch_without_a_max_timestamp_has_its_base_timestamp():

@@ -28,35 +28,35 @@ FAR = 2**31 + 5
         lambda log: log.close(),
     ],
 )
-def test_nothing_is_on_disk_before_the_first_record(bench: LogHarness, use: Callable[..., object]) -> None:
-    log = bench.begin(ID_A)
+def test_nothing_is_on_disk_before_the_first_record(log_harness: LogHarness, use: Callable[..., object]) -> None:
+    log = log_harness.begin(ID_A)
     use(log)
-    assert not bench.disk.exists(bench.directory)
+    assert not log_harness.disk.exists(log_harness.directory)
     assert log.log_dir.error is None
 
 
 @pytest.mark.parametrize(
     ("write", "expected"),
     [
-        (lambda bench: bench.append(batch(b"a", b"b"), epoch=4), [0, 1]),
-        (lambda bench: bench.follow(batch(b"a", base_offset=7)), [7]),
-        (lambda bench: bench.follow(batch(b"a", base_offset=FAR)), [FAR]),
-        (lambda bench: bench.log.truncate_and_start_at(1000), []),
+        (lambda log_harness: log_harness.append(batch(b"a", b"b"), epoch=4), [0, 1]),
+        (lambda log_harness: log_harness.follow(batch(b"a", base_offset=7)), [7]),
+        (lambda log_harness: log_harness.follow(batch(b"a", base_offset=FAR)), [FAR]),
+        (lambda log_harness: log_harness.log.truncate_and_start_at(1000), []),
     ],
     ids=["leader", "follower", "offset beyond the segment range", "new start offset"],
 )
 @pytest.mark.parametrize("stop", ["restart", "reopen"])
 def test_first_write_creates_the_log(
-    bench: LogHarness, write: Callable[[LogHarness], object], expected: list[int], stop: str
+    log_harness: LogHarness, write: Callable[[LogHarness], object], expected: list[int], stop: str
 ) -> None:
-    log = bench.begin(ID_A)
-    write(bench)
+    log = log_harness.begin(ID_A)
+    write(log_harness)
     end = log.log_end_offset
-    assert bench.read_all() == expected
-    log = getattr(bench, stop)()
+    assert log_harness.read_all() == expected
+    log = getattr(log_harness, stop)()
     assert (log.topic_id, log.log_end_offset) == (ID_A, end)
-    assert bench.read_all() == expected
-    assert bench.append().base_offset == end
+    assert log_harness.read_all() == expected
+    assert log_harness.append().base_offset == end
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -64,23 +64,23 @@ def test_the_first_flush_makes_the_directory_durable_too(seed: int) -> None:
     disk = FaultyDisk(seed)
     disk.make_directories("/data")
     disk.sync_directory("/")
-    bench = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
-    bench.begin(ID_A).flush()
-    bench.fill(3, epoch=2)
-    assert bench.log.flush() == 3
-    bench.kill()
+    log_harness = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
+    log_harness.begin(ID_A).flush()
+    log_harness.fill(3, epoch=2)
+    assert log_harness.log.flush() == 3
+    log_harness.kill()
     disk.crash()
-    log = bench.open(recovery_point=3)
-    assert bench.read_all() == [0, 1, 2]
+    log = log_harness.open(recovery_point=3)
+    assert log_harness.read_all() == [0, 1, 2]
     assert (log.topic_id, log.epochs.entries) == (ID_A, [(2, 0)])
 
 
 @pytest.mark.parametrize("after", range(4))
 def test_full_disk_during_log_creation_takes_the_directory_offline(after: int) -> None:
     disk = FaultyDisk(1)
-    bench = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
-    log = bench.begin(ID_A)
+    log_harness = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
+    log = log_harness.begin(ID_A)
     disk.inject(errno.ENOSPC, after=after, times=None)
-    assert bench.try_append(batch()).error is ErrorCode.KAFKA_STORAGE_ERROR
+    assert log_harness.try_append(batch()).error is ErrorCode.KAFKA_STORAGE_ERROR
     assert log.offline
     assert log.log_end_offset == 0

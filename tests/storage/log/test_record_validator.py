@@ -43,58 +43,58 @@ def with_records(payload: bytes, count: int, codec: int = Codec.NONE) -> bytes:
 
 
 @pytest.mark.parametrize("fault", MALFORMED)
-def test_malformed_records_are_rejected(bench: LogHarness, fault: str) -> None:
+def test_malformed_records_are_rejected(log_harness: LogHarness, fault: str) -> None:
     for codec in Codec:
-        assert bench.try_append(with_records(*MALFORMED[fault], codec)).error is ErrorCode.INVALID_RECORD
-    assert bench.append(with_records(record("01 01 00"), 1)).base_offset == 0
+        assert log_harness.try_append(with_records(*MALFORMED[fault], codec)).error is ErrorCode.INVALID_RECORD
+    assert log_harness.append(with_records(record("01 01 00"), 1)).base_offset == 0
 
 
-def test_records_that_do_not_match_their_codec_are_rejected(bench: LogHarness) -> None:
+def test_records_that_do_not_match_their_codec_are_rejected(log_harness: LogHarness) -> None:
     for codec in list(Codec)[1:]:
         assert (
-            bench.try_append(replace_payload(RecordBatch(batch(count=2)), codec, TWO)).error
+            log_harness.try_append(replace_payload(RecordBatch(batch(count=2)), codec, TWO)).error
             is ErrorCode.CORRUPT_MESSAGE
         )
 
 
 @CODECS
-def test_wrong_offset_deltas_are_rejected_or_corrected(bench: LogHarness, codec: Codec) -> None:
+def test_wrong_offset_deltas_are_rejected_or_corrected(log_harness: LogHarness, codec: Codec) -> None:
     records = [Record(offset, NOW, b"k", b"%d" % offset, (Header("h", None),)) for offset in (900, -3, 900)]
-    bench.append()
+    log_harness.append()
     data = build_batch(records, codec=codec, last_offset=2)
     if codec is not Codec.NONE:
-        assert bench.try_append(data).error is ErrorCode.INVALID_RECORD
-        bench.configure(compression_type="uncompressed")
-    bench.append(data)
-    stored = RecordBatch(bench.read(1).records)
+        assert log_harness.try_append(data).error is ErrorCode.INVALID_RECORD
+        log_harness.configure(compression_type="uncompressed")
+    log_harness.append(data)
+    stored = RecordBatch(log_harness.read(1).records)
     assert (stored.codec, stored.is_valid_crc()) == (Codec.NONE, True)
     assert list(read_records(stored)) == [each._replace(offset=n) for n, each in enumerate(records, 1)]
 
 
 @pytest.mark.parametrize("codec", [Codec.NONE, Codec.LZ4])
 @pytest.mark.parametrize("distance", [-1001, 1001])
-def test_the_header_cannot_hide_a_timestamp(bench: LogHarness, codec: Codec, distance: int) -> None:
-    bench.configure(message_timestamp_before_max_ms=1000, message_timestamp_after_max_ms=1000)
+def test_the_header_cannot_hide_a_timestamp(log_harness: LogHarness, codec: Codec, distance: int) -> None:
+    log_harness.configure(message_timestamp_before_max_ms=1000, message_timestamp_after_max_ms=1000)
     records = [Record(n, timestamp, None, b"") for n, timestamp in enumerate((NOW, -1, NOW + distance, NOW))]
-    result = bench.try_append(build_batch(records, codec=codec, max_timestamp=NOW))
+    result = log_harness.try_append(build_batch(records, codec=codec, max_timestamp=NOW))
     assert result.error is ErrorCode.INVALID_TIMESTAMP
     assert [index for index, _ in result.record_errors] == [2]
 
 
 @pytest.mark.parametrize("claimed", [NOW + 1, NOW + 500])
-def test_a_wrong_max_timestamp_is_corrected(bench: LogHarness, claimed: int) -> None:
-    bench.append(build_batch([Record(0, NOW, None, b""), Record(1, NOW + 9, None, b"")], max_timestamp=claimed))
-    stored = RecordBatch(bench.read(0).records)
+def test_a_wrong_max_timestamp_is_corrected(log_harness: LogHarness, claimed: int) -> None:
+    log_harness.append(build_batch([Record(0, NOW, None, b""), Record(1, NOW + 9, None, b"")], max_timestamp=claimed))
+    stored = RecordBatch(log_harness.read(0).records)
     assert (stored.max_timestamp, stored.is_valid_crc()) == (NOW + 9, True)
 
 
 @pytest.mark.parametrize("way", ["follower", "validation off"])
-def test_an_unvalidated_batch_survives_recovery(bench: LogHarness, way: str) -> None:
+def test_an_unvalidated_batch_survives_recovery(log_harness: LogHarness, way: str) -> None:
     data = with_records(*MALFORMED["too few records"])
-    (bench.follow if way == "follower" else bench.configure(validate_records=False).append)(data)
-    bench.configure(validate_records=True).reopen()
-    assert bytes(bench.read(0).records)[HEADER_SIZE:] == TWO
-    assert bench.append().base_offset == 3
+    (log_harness.follow if way == "follower" else log_harness.configure(validate_records=False).append)(data)
+    log_harness.configure(validate_records=True).reopen()
+    assert bytes(log_harness.read(0).records)[HEADER_SIZE:] == TWO
+    assert log_harness.append().base_offset == 3
 
 
 @pytest.mark.parametrize("work", ["bytes", "records", "headers", "recompression"])

@@ -24,16 +24,16 @@ from tests.storage.builders import NOW, LogHarness, batch, keeps_deleted_files, 
 
 
 @pytest.fixture
-def segmented(bench: LogHarness) -> LogHarness:
+def segmented(log_harness: LogHarness) -> LogHarness:
     """Ten records in segments of three."""
-    return fill(bench)
+    return fill(log_harness)
 
 
-def fill(bench: LogHarness) -> LogHarness:
-    bench.configure(segment_bytes=3000, index_interval_bytes=500)
-    bench.fill(10, epoch=1)
-    bench.commit()
-    return bench
+def fill(log_harness: LogHarness) -> LogHarness:
+    log_harness.configure(segment_bytes=3000, index_interval_bytes=500)
+    log_harness.fill(10, epoch=1)
+    log_harness.commit()
+    return log_harness
 
 
 def first(count: int) -> object:
@@ -47,27 +47,27 @@ def first(count: int) -> object:
     return deletable
 
 
-def delete(bench: LogHarness, count: int) -> int:
-    return bench.log.delete_old_segments(first(count), DeletionCause.LOG_START_OFFSET)  # type: ignore[arg-type]  # a callable
+def delete(log_harness: LogHarness, count: int) -> int:
+    return log_harness.log.delete_old_segments(first(count), DeletionCause.LOG_START_OFFSET)  # type: ignore[arg-type]  # a callable
 
 
-def test_log_start_offset_advances_at_most_to_the_high_watermark(bench: LogHarness) -> None:
-    bench.fill(5)
-    bench.log.update_high_watermark(3)
-    assert bench.log.advance_log_start_offset(4) is ErrorCode.OFFSET_OUT_OF_RANGE
-    assert bench.log.advance_log_start_offset(3) is ErrorCode.NONE
-    assert bench.log.advance_log_start_offset(1) is ErrorCode.NONE
-    assert bench.log.log_start_offset == 3
-    assert bench.read_all() == [3, 4]
+def test_log_start_offset_advances_at_most_to_the_high_watermark(log_harness: LogHarness) -> None:
+    log_harness.fill(5)
+    log_harness.log.update_high_watermark(3)
+    assert log_harness.log.advance_log_start_offset(4) is ErrorCode.OFFSET_OUT_OF_RANGE
+    assert log_harness.log.advance_log_start_offset(3) is ErrorCode.NONE
+    assert log_harness.log.advance_log_start_offset(1) is ErrorCode.NONE
+    assert log_harness.log.log_start_offset == 3
+    assert log_harness.read_all() == [3, 4]
 
 
-def test_epoch_cache_is_truncated_to_the_log_start_offset(bench: LogHarness) -> None:
+def test_epoch_cache_is_truncated_to_the_log_start_offset(log_harness: LogHarness) -> None:
     for epoch in (1, 2, 3):
-        bench.append(epoch=epoch)
-    bench.commit()
-    bench.log.advance_log_start_offset(2)
-    assert bench.log.epochs.entries == [(3, 2)]
-    assert bench.log.end_offset_for_epoch(1) == (1, 2)
+        log_harness.append(epoch=epoch)
+    log_harness.commit()
+    log_harness.log.advance_log_start_offset(2)
+    assert log_harness.log.epochs.entries == [(3, 2)]
+    assert log_harness.log.end_offset_for_epoch(1) == (1, 2)
 
 
 def test_oldest_segments_are_deleted_first(segmented: LogHarness) -> None:
@@ -95,12 +95,12 @@ def test_files_are_removed_after_the_delete_delay(segmented: LogHarness) -> None
     assert not [name for name in segmented.names() if name.endswith(".deleted")]
 
 
-def test_nothing_at_or_above_the_high_watermark_is_deleted(bench: LogHarness) -> None:
-    bench.configure(segment_bytes=3000)
-    bench.fill(10)
-    bench.log.update_high_watermark(5)
-    assert delete(bench, 10) == 1
-    assert bench.log.log_start_offset == 3
+def test_nothing_at_or_above_the_high_watermark_is_deleted(log_harness: LogHarness) -> None:
+    log_harness.configure(segment_bytes=3000)
+    log_harness.fill(10)
+    log_harness.log.update_high_watermark(5)
+    assert delete(log_harness, 10) == 1
+    assert log_harness.log.log_start_offset == 3
 
 
 def test_deleting_all_segments_leaves_an_empty_one(segmented: LogHarness) -> None:
@@ -150,8 +150,8 @@ def replace_segments(log: Log, new: list[Segment], old: list[Segment]) -> None:
     removal.finish_replacement(log, new, old)
 
 
-def replace(bench: LogHarness, keep: set[int]) -> None:
-    log = bench.log
+def replace(log_harness: LogHarness, keep: set[int]) -> None:
+    log = log_harness.log
     old = log.segments[:2]
     replace_segments(log, [rewrite(log, old, keep)], old)
 
@@ -230,11 +230,11 @@ def test_a_crash_within_a_replacement_leaves_the_old_or_the_new(seed: int) -> No
     disk = FaultyDisk(seed)
     disk.make_directories("/data")
     disk.sync_directory("/")
-    bench = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
-    fill(bench)
-    bench.log.flush()
-    recovery_point = bench.log.recovery_point
-    log = bench.log
+    log_harness = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
+    fill(log_harness)
+    log_harness.log.flush()
+    recovery_point = log_harness.log.recovery_point
+    log = log_harness.log
     old = log.segments[:2]
     new = rewrite(log, old, {1, 5})
     disk.inject(5, after=seed, times=None)
@@ -242,12 +242,12 @@ def test_a_crash_within_a_replacement_leaves_the_old_or_the_new(seed: int) -> No
         replace_segments(log, [new], old)
     disk.recover()
     disk.crash()
-    bench.reopen(recovery_point=recovery_point)
-    assert bench.read_all() in (list(range(10)), [1, 5, 6, 7, 8, 9])
-    assert not [name for name in bench.names() if name.endswith((".swap", ".cleaned", ".deleted"))]
-    bench.append(batch(b"next"))
-    bench.append(sized_batch(1000))
-    assert bench.read_all()[-2:] == [10, 11]
+    log_harness.reopen(recovery_point=recovery_point)
+    assert log_harness.read_all() in (list(range(10)), [1, 5, 6, 7, 8, 9])
+    assert not [name for name in log_harness.names() if name.endswith((".swap", ".cleaned", ".deleted"))]
+    log_harness.append(batch(b"next"))
+    log_harness.append(sized_batch(1000))
+    assert log_harness.read_all()[-2:] == [10, 11]
 
 
 # Races between the cleaner thread and the event loop.
@@ -270,10 +270,10 @@ def test_snapshot_written_during_the_removal_of_another_is_kept(segmented: LogHa
     assert log.snapshots.offsets == [6, 9, 10]
 
 
-def test_segment_age_is_available_during_a_rename(bench: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_segment_age_is_available_during_a_rename(log_harness: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     """For records without timestamps, the file's modification time is used."""
-    bench.append(batch(timestamp=-1))
-    segment, disk = bench.log.active, bench.disk
+    log_harness.append(batch(timestamp=-1))
+    segment, disk = log_harness.log.active, log_harness.disk
     ages: list[int] = []
     asking = threading.Thread(target=lambda: ages.append(segment.largest_timestamp))
 
@@ -287,7 +287,7 @@ def test_segment_age_is_available_during_a_rename(bench: LogHarness, monkeypatch
                 asking.start()
                 asking.join(0.05)  # the thread may block on our lock
 
-    monkeypatch.setattr(bench.log.log_dir, "disk", Renaming())
+    monkeypatch.setattr(log_harness.log.log_dir, "disk", Renaming())
     segment.rename("", ".swap")
     asking.join()
     assert ages == [disk.modified_ms(segment.data.path)]
@@ -355,15 +355,15 @@ def test_swap_that_ends_at_an_empty_active_segment_is_completed(segmented: LogHa
     assert segmented.read_all() == [1, 9]
 
 
-def test_interrupted_split_of_the_last_segment_is_completed(bench: LogHarness) -> None:
+def test_interrupted_split_of_the_last_segment_is_completed(log_harness: LogHarness) -> None:
     """Apache Kafka splits a segment whose offsets overflow its index, even if it is the last segment."""
-    bench.fill(4)
-    bench.kill()
-    data = bench.bytes_of(f"{0:020}.log")
-    bench.write(f"{0:020}.log.swap", data[:2000])
-    bench.write(f"{2:020}.log.swap", data[2000:])
-    assert [segment.base_offset for segment in bench.open().segments] == [0, 2]
-    assert bench.read_all() == [0, 1, 2, 3]
+    log_harness.fill(4)
+    log_harness.kill()
+    data = log_harness.bytes_of(f"{0:020}.log")
+    log_harness.write(f"{0:020}.log.swap", data[:2000])
+    log_harness.write(f"{2:020}.log.swap", data[2000:])
+    assert [segment.base_offset for segment in log_harness.open().segments] == [0, 2]
+    assert log_harness.read_all() == [0, 1, 2, 3]
 
 
 def test_two_new_segments_replace_the_old_ones_together_or_not_at_all(clock: ManualClock) -> None:
@@ -372,21 +372,21 @@ def test_two_new_segments_replace_the_old_ones_together_or_not_at_all(clock: Man
         disk = FaultyDisk(calls)
         disk.make_directories("/data")
         disk.sync_directory("/")
-        bench = fill(LogHarness(disk, clock, "/data"))
-        bench.log.flush()
-        old = bench.log.segments[:2]
-        new = [rewrite(bench.log, [segment], {2, 5}) for segment in old]
+        log_harness = fill(LogHarness(disk, clock, "/data"))
+        log_harness.log.flush()
+        old = log_harness.log.segments[:2]
+        new = [rewrite(log_harness.log, [segment], {2, 5}) for segment in old]
         disk.cut_power_after(calls)
         with contextlib.suppress(PowerCut):
-            replace_segments(bench.log, new, old)
+            replace_segments(log_harness.log, new, old)
             break
         disk.crash()
-        bench.reopen(recovery_point=10)
-        assert bench.read_all() in (before, after)
+        log_harness.reopen(recovery_point=10)
+        assert log_harness.read_all() in (before, after)
     disk.crash()
-    assert not [name for name in bench.names() if name.endswith((".cleaned", ".swap"))]
-    bench.reopen(recovery_point=10)
-    assert bench.read_all() == after
+    assert not [name for name in log_harness.names() if name.endswith((".cleaned", ".swap"))]
+    log_harness.reopen(recovery_point=10)
+    assert log_harness.read_all() == after
 
 
 def test_truncation_finishes_every_pending_replacement(segmented: LogHarness) -> None:

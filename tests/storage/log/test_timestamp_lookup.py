@@ -40,14 +40,14 @@ def on_a_disk(cold: float) -> LogHarness:
 @pytest.fixture
 def cold() -> Iterator[LogHarness]:
     """Offsets 0 to 8 in four segments, reopened after a clean shutdown. Every read misses the page cache."""
-    bench = on_a_disk(1.0)
-    bench.configure(segment_bytes=1000, file_delete_delay_ms=1000)
+    log_harness = on_a_disk(1.0)
+    log_harness.configure(segment_bytes=1000, file_delete_delay_ms=1000)
     for times in ((10, 20), (30, 5), (25, 40, 35), (60, 50)):
-        bench.append(timed(*times), epoch=3)
-    bench.commit()
-    bench.restart()
-    yield bench
-    bench.stop()
+        log_harness.append(timed(*times), epoch=3)
+    log_harness.commit()
+    log_harness.restart()
+    yield log_harness
+    log_harness.stop()
 
 
 def work(result: LookupResult) -> Callable[[], LookupResult]:
@@ -111,9 +111,9 @@ def test_inline_and_threaded_lookups_match_the_model() -> None:
 @pytest.fixture
 def warm() -> Iterator[LogHarness]:
     """A log whose reads always hit the page cache."""
-    bench = on_a_disk(0.0)
-    yield bench
-    bench.stop()
+    log_harness = on_a_disk(0.0)
+    yield log_harness
+    log_harness.stop()
 
 
 def test_cached_lookup_runs_inline_after_a_restart(warm: LogHarness, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -280,17 +280,17 @@ def test_a_disk_error_takes_the_directory_offline(cold: LogHarness, where: str) 
 
 @pytest.mark.parametrize("where", ["the loop", "a thread"])
 def test_a_damaged_batch_is_an_error(cold: LogHarness, warm: LogHarness, where: str) -> None:
-    bench = cold
+    log_harness = cold
     if where == "the loop":
-        bench = warm
-        bench.append(timed(10, 20), epoch=3)
-        bench.restart()
-    bench.overwrite("00000000000000000000.log", 8, b"\xff\xff\xff\xf4")
-    result = bench.log.offset_for_timestamp(NOW)
+        log_harness = warm
+        log_harness.append(timed(10, 20), epoch=3)
+        log_harness.restart()
+    log_harness.overwrite("00000000000000000000.log", 8, b"\xff\xff\xff\xf4")
+    result = log_harness.log.offset_for_timestamp(NOW)
     assert (result.blocking_read is None) == (where == "the loop")
     result = result if result.blocking_read is None else result.blocking_read()
     assert result.error is ErrorCode.CORRUPT_MESSAGE
-    assert not bench.log.offline
+    assert not log_harness.log.offline
 
 
 @pytest.mark.parametrize("name", ["timeindex", "index"])

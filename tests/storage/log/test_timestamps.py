@@ -17,12 +17,12 @@ def timed(*timestamps: int, **options: object) -> bytearray:
 
 
 @pytest.fixture
-def filled(bench: LogHarness) -> LogHarness:
+def filled(log_harness: LogHarness) -> LogHarness:
     """Offsets 0…8, two batches to a segment, times out of order."""
-    bench.configure(segment_bytes=1800)
+    log_harness.configure(segment_bytes=1800)
     for times in ((10, 20), (30, 5), (25, 40, 35), (60, 50)):
-        bench.append(timed(*times), epoch=3)
-    return bench
+        log_harness.append(timed(*times), epoch=3)
+    return log_harness
 
 
 @pytest.mark.parametrize(
@@ -54,15 +54,15 @@ def test_the_largest_timestamp(filled: LogHarness) -> None:
     assert (found.offset, found.timestamp) == (7, NOW + 60)
 
 
-def test_an_empty_log_has_no_timestamps(bench: LogHarness) -> None:
-    assert bench.look_up(None) is None
-    assert bench.look_up(0) is None
+def test_an_empty_log_has_no_timestamps(log_harness: LogHarness) -> None:
+    assert log_harness.look_up(None) is None
+    assert log_harness.look_up(0) is None
 
 
-def test_records_without_timestamps(bench: LogHarness) -> None:
-    bench.append(batch(b"a", timestamp=-1))
-    assert bench.look_up(None) is None
-    assert bench.look_up(0) is None
+def test_records_without_timestamps(log_harness: LogHarness) -> None:
+    log_harness.append(batch(b"a", timestamp=-1))
+    assert log_harness.look_up(None) is None
+    assert log_harness.look_up(0) is None
 
 
 def test_earliest_and_latest_have_their_epochs(filled: LogHarness) -> None:
@@ -72,22 +72,22 @@ def test_earliest_and_latest_have_their_epochs(filled: LogHarness) -> None:
 
 
 @pytest.mark.parametrize("stop", ["running", "restart", "reopen"])
-def test_many_times_are_found_however_the_log_was_stopped(bench: LogHarness, stop: str) -> None:
+def test_many_times_are_found_however_the_log_was_stopped(log_harness: LogHarness, stop: str) -> None:
     rng = random.Random(3)
-    bench.configure(segment_bytes=20_000, index_interval_bytes=500, message_timestamp_after_max_ms=10**9)
+    log_harness.configure(segment_bytes=20_000, index_interval_bytes=500, message_timestamp_after_max_ms=10**9)
     times: list[int] = []
     for _ in range(60):
         chosen = [rng.randrange(100_000) for _ in range(rng.randrange(1, 4))]
-        bench.append(timed(*chosen, codec=rng.choice([Codec.NONE, Codec.GZIP])))
+        log_harness.append(timed(*chosen, codec=rng.choice([Codec.NONE, Codec.GZIP])))
         times += chosen
     if stop != "running":
-        getattr(bench, stop)()
+        getattr(log_harness, stop)()
     for _ in range(200):
         wanted = rng.randrange(101_000)
         first = next((offset for offset, time in enumerate(times) if time >= wanted), None)
-        found = bench.look_up(NOW + wanted)
+        found = log_harness.look_up(NOW + wanted)
         assert (found.offset if found else None) == first
-    largest = bench.look_up(None)
+    largest = log_harness.look_up(None)
     assert largest is not None
     assert largest.offset == times.index(max(times))
 
@@ -100,9 +100,9 @@ def test_after_a_truncation_the_dropped_times_are_gone(filled: LogHarness) -> No
     assert filled.look_up(NOW + 31) is None
 
 
-def test_record_with_an_overflowing_timestamp_is_skipped(bench: LogHarness) -> None:
-    bench.configure(validate_records=False).append(far_future())
-    bench.append(timed(5))
-    found = bench.look_up(NOW)
+def test_record_with_an_overflowing_timestamp_is_skipped(log_harness: LogHarness) -> None:
+    log_harness.configure(validate_records=False).append(far_future())
+    log_harness.append(timed(5))
+    found = log_harness.look_up(NOW)
     assert found is not None
     assert (found.timestamp, found.offset) == (NOW + 5, 1)

@@ -12,158 +12,158 @@ from blumfeld.storage.log.unified_log import Log
 from tests.storage.builders import NOW, LogHarness, batch, keeps_deleted_files, sized_batch
 
 
-def test_batches_from_the_offset_on_are_removed(bench: LogHarness) -> None:
-    bench.fill(10)
-    bench.commit()
-    assert bench.log.truncate_to(6)
-    log = bench.log
+def test_batches_from_the_offset_on_are_removed(log_harness: LogHarness) -> None:
+    log_harness.fill(10)
+    log_harness.commit()
+    assert log_harness.log.truncate_to(6)
+    log = log_harness.log
     assert (log.log_end_offset, log.high_watermark, log.size) == (6, 6, 6000)
-    assert bench.read_all() == list(range(6))
-    assert bench.append().base_offset == 6
+    assert log_harness.read_all() == list(range(6))
+    assert log_harness.append().base_offset == 6
 
 
-def test_batch_that_contains_the_offset_is_removed_entirely(bench: LogHarness) -> None:
-    bench.append(batch(count=5))
-    bench.append(batch(count=5))
-    bench.log.truncate_to(7)
-    assert bench.log.log_end_offset == 5
-    assert bench.read_all() == list(range(5))
+def test_batch_that_contains_the_offset_is_removed_entirely(log_harness: LogHarness) -> None:
+    log_harness.append(batch(count=5))
+    log_harness.append(batch(count=5))
+    log_harness.log.truncate_to(7)
+    assert log_harness.log.log_end_offset == 5
+    assert log_harness.read_all() == list(range(5))
 
 
-def test_truncation_into_an_offset_gap(bench: LogHarness) -> None:
-    bench.follow(batch(b"a", base_offset=0))
-    bench.follow(batch(b"b", base_offset=20))
-    bench.log.truncate_to(10)
-    assert bench.log.log_end_offset == 1, "the log must end after its last record"
-    assert bench.read_all() == [0]
-    bench.follow(batch(b"b", base_offset=20))
-    assert bench.read_all() == [0, 20]
+def test_truncation_into_an_offset_gap(log_harness: LogHarness) -> None:
+    log_harness.follow(batch(b"a", base_offset=0))
+    log_harness.follow(batch(b"b", base_offset=20))
+    log_harness.log.truncate_to(10)
+    assert log_harness.log.log_end_offset == 1, "the log must end after its last record"
+    assert log_harness.read_all() == [0]
+    log_harness.follow(batch(b"b", base_offset=20))
+    assert log_harness.read_all() == [0, 20]
 
 
 @pytest.mark.parametrize(("offset", "end"), [(1, 1), (10, 1), (20, 1), (21, 21), (22, 21), (30, 21), (31, 31)])
 @pytest.mark.parametrize("index_interval_bytes", [0, 4096])
 def test_truncation_after_a_gap_lowers_the_recovery_point_to_the_log_end(
-    bench: LogHarness, offset: int, end: int, index_interval_bytes: int
+    log_harness: LogHarness, offset: int, end: int, index_interval_bytes: int
 ) -> None:
-    bench.configure(index_interval_bytes=index_interval_bytes)
+    log_harness.configure(index_interval_bytes=index_interval_bytes)
     for base, value in ((0, b"a"), (20, b"b"), (30, b"c"), (31, b"d")):
-        bench.follow(batch(value, base_offset=base))
-    bench.log.flush()
+        log_harness.follow(batch(value, base_offset=base))
+    log_harness.log.flush()
     lowered: list[int] = []
-    bench.log.log_dir.before_truncation = lambda log, offset: lowered.append(offset)
-    bench.log.truncate_to(offset)
-    assert (bench.log.log_end_offset, bench.log.recovery_point, lowered) == (end, end, [end])
-    bench.reopen(recovery_point=lowered[0])
-    assert bench.log.log_end_offset == end
+    log_harness.log.log_dir.before_truncation = lambda log, offset: lowered.append(offset)
+    log_harness.log.truncate_to(offset)
+    assert (log_harness.log.log_end_offset, log_harness.log.recovery_point, lowered) == (end, end, [end])
+    log_harness.reopen(recovery_point=lowered[0])
+    assert log_harness.log.log_end_offset == end
 
 
-def test_segments_after_the_offset_are_removed(bench: LogHarness) -> None:
-    bench.configure(segment_bytes=3000, index_interval_bytes=500)
-    bench.fill(20)
-    bench.log.truncate_to(7)
-    assert [segment.base_offset for segment in bench.log.segments] == [0, 3, 6]
-    assert bench.read_all() == list(range(7))
-    assert max(name for name in bench.names() if name.endswith(".log")) == "00000000000000000006.log"
-    bench.fill(5)
-    assert bench.read_all() == list(range(12))
-    bench.log.log_dir.delete_due_files(NOW + 59_999)
-    assert any(name.endswith(".deleted") for name in bench.names()) is keeps_deleted_files(bench.disk)
-    bench.log.log_dir.delete_due_files(NOW + 60_000)
-    assert not any(name.endswith(".deleted") for name in bench.names())
-    assert bench.read_all() == list(range(12))
+def test_segments_after_the_offset_are_removed(log_harness: LogHarness) -> None:
+    log_harness.configure(segment_bytes=3000, index_interval_bytes=500)
+    log_harness.fill(20)
+    log_harness.log.truncate_to(7)
+    assert [segment.base_offset for segment in log_harness.log.segments] == [0, 3, 6]
+    assert log_harness.read_all() == list(range(7))
+    assert max(name for name in log_harness.names() if name.endswith(".log")) == "00000000000000000006.log"
+    log_harness.fill(5)
+    assert log_harness.read_all() == list(range(12))
+    log_harness.log.log_dir.delete_due_files(NOW + 59_999)
+    assert any(name.endswith(".deleted") for name in log_harness.names()) is keeps_deleted_files(log_harness.disk)
+    log_harness.log.log_dir.delete_due_files(NOW + 60_000)
+    assert not any(name.endswith(".deleted") for name in log_harness.names())
+    assert log_harness.read_all() == list(range(12))
 
 
 @pytest.mark.parametrize("offset", [0, 3, 6])
-def test_truncation_to_a_base_offset_leaves_an_empty_segment(bench: LogHarness, offset: int) -> None:
-    bench.configure(segment_bytes=3000)
-    bench.fill(10)
-    bench.log.truncate_to(offset)
-    assert bench.log.active.base_offset == offset
-    assert bench.log.active.size == 0
-    bench.fill(2)
-    assert bench.read_all() == list(range(offset + 2))
+def test_truncation_to_a_base_offset_leaves_an_empty_segment(log_harness: LogHarness, offset: int) -> None:
+    log_harness.configure(segment_bytes=3000)
+    log_harness.fill(10)
+    log_harness.log.truncate_to(offset)
+    assert log_harness.log.active.base_offset == offset
+    assert log_harness.log.active.size == 0
+    log_harness.fill(2)
+    assert log_harness.read_all() == list(range(offset + 2))
 
 
-def test_truncation_beyond_the_end_changes_only_the_epoch_cache(bench: LogHarness) -> None:
-    bench.append(epoch=1)
-    bench.log.assign_epoch(4, 1)
-    assert not bench.log.truncate_to(1)
-    assert not bench.log.truncate_to(99)
-    assert bench.log.epochs.entries == [(1, 0)]
-    assert bench.log.latest_epoch == 1
+def test_truncation_beyond_the_end_changes_only_the_epoch_cache(log_harness: LogHarness) -> None:
+    log_harness.append(epoch=1)
+    log_harness.log.assign_epoch(4, 1)
+    assert not log_harness.log.truncate_to(1)
+    assert not log_harness.log.truncate_to(99)
+    assert log_harness.log.epochs.entries == [(1, 0)]
+    assert log_harness.log.latest_epoch == 1
 
 
-def test_epochs_that_start_at_or_after_the_offset_are_removed(bench: LogHarness) -> None:
+def test_epochs_that_start_at_or_after_the_offset_are_removed(log_harness: LogHarness) -> None:
     for epoch in (1, 1, 3, 4):
-        bench.append(epoch=epoch)
-    bench.log.truncate_to(3)
-    assert bench.log.epochs.entries == [(1, 0), (3, 2)]
-    assert bench.log.latest_epoch == 3
+        log_harness.append(epoch=epoch)
+    log_harness.log.truncate_to(3)
+    assert log_harness.log.epochs.entries == [(1, 0), (3, 2)]
+    assert log_harness.log.latest_epoch == 3
 
 
-def test_producer_state_is_restored_to_the_offset(bench: LogHarness) -> None:
-    bench.configure(segment_bytes=250)
+def test_producer_state_is_restored_to_the_offset(log_harness: LogHarness) -> None:
+    log_harness.configure(segment_bytes=250)
     for sequence in range(10):
-        bench.append(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=sequence))
+        log_harness.append(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=sequence))
     for offset in (9, 8, 5, 3, 1):
-        bench.log.truncate_to(offset)
-        assert bench.log.producers.by_id[1].last_sequence == offset - 1
-        assert all(snapshot <= offset for snapshot in bench.log.snapshots.offsets)
-    bench.log.truncate_to(0)
-    assert bench.log.producers.by_id == {}
-    bench.append(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=77))
+        log_harness.log.truncate_to(offset)
+        assert log_harness.log.producers.by_id[1].last_sequence == offset - 1
+        assert all(snapshot <= offset for snapshot in log_harness.log.snapshots.offsets)
+    log_harness.log.truncate_to(0)
+    assert log_harness.log.producers.by_id == {}
+    log_harness.append(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=77))
 
 
-def test_truncation_below_the_first_segment_resets_the_log(bench: LogHarness) -> None:
-    bench.log.truncate_and_start_at(10)
-    bench.fill(3)
-    bench.log.truncate_to(5)
-    log = bench.log
+def test_truncation_below_the_first_segment_resets_the_log(log_harness: LogHarness) -> None:
+    log_harness.log.truncate_and_start_at(10)
+    log_harness.fill(3)
+    log_harness.log.truncate_to(5)
+    log = log_harness.log
     assert (log.log_start_offset, log.log_end_offset, log.high_watermark) == (5, 5, 5)
-    assert bench.append().base_offset == 5
+    assert log_harness.append().base_offset == 5
 
 
-def test_truncate_and_start_at_a_new_offset(bench: LogHarness) -> None:
-    bench.configure(segment_bytes=3000)
-    bench.fill(10, epoch=2)
-    bench.commit()
-    bench.log.truncate_and_start_at(1000)
-    log = bench.log
+def test_truncate_and_start_at_a_new_offset(log_harness: LogHarness) -> None:
+    log_harness.configure(segment_bytes=3000)
+    log_harness.fill(10, epoch=2)
+    log_harness.commit()
+    log_harness.log.truncate_and_start_at(1000)
+    log = log_harness.log
     assert (log.log_start_offset, log.high_watermark, log.log_end_offset) == (1000, 1000, 1000)
     assert log.epochs.entries == []
     assert [segment.base_offset for segment in log.segments] == [1000]
-    assert bench.append().base_offset == 1000
-    bench.reopen()
-    assert bench.log.log_start_offset == 1000
-    assert bench.read_all() == [1000]
+    assert log_harness.append().base_offset == 1000
+    log_harness.reopen()
+    assert log_harness.log.log_start_offset == 1000
+    assert log_harness.read_all() == [1000]
 
 
-def test_truncate_and_start_at_an_existing_base_offset(bench: LogHarness) -> None:
-    bench.fill(3)
-    bench.log.truncate_and_start_at(0)
-    assert bench.log.size == 0
-    assert bench.append().base_offset == 0
-    bench.reopen()
-    assert bench.read_all() == [0]
+def test_truncate_and_start_at_an_existing_base_offset(log_harness: LogHarness) -> None:
+    log_harness.fill(3)
+    log_harness.log.truncate_and_start_at(0)
+    assert log_harness.log.size == 0
+    assert log_harness.append().base_offset == 0
+    log_harness.reopen()
+    assert log_harness.read_all() == [0]
 
 
-def test_the_recovery_point_is_lowered_with_the_log(bench: LogHarness) -> None:
-    bench.fill(10)
-    bench.log.flush()
+def test_the_recovery_point_is_lowered_with_the_log(log_harness: LogHarness) -> None:
+    log_harness.fill(10)
+    log_harness.log.flush()
     lowered: list[tuple[str, int]] = []
-    bench.log.log_dir.before_truncation = lambda log, offset: lowered.append((log.topic_partition, offset))
-    bench.log.truncate_to(4)
-    assert bench.log.recovery_point == 4
+    log_harness.log.log_dir.before_truncation = lambda log, offset: lowered.append((log.topic_partition, offset))
+    log_harness.log.truncate_to(4)
+    assert log_harness.log.recovery_point == 4
     assert lowered == [("topic-0", 4)]
-    bench.fill(3)
-    assert bench.log.recovery_point == 4
-    bench.log.flush()
-    assert bench.log.recovery_point == 7
+    log_harness.fill(3)
+    assert log_harness.log.recovery_point == 4
+    log_harness.log.flush()
+    assert log_harness.log.recovery_point == 7
 
 
-def test_flush_interrupted_by_a_truncation_keeps_the_recovery_point(bench: LogHarness) -> None:
-    bench.fill(10)
-    log = bench.log
+def test_flush_interrupted_by_a_truncation_keeps_the_recovery_point(log_harness: LogHarness) -> None:
+    log_harness.fill(10)
+    log = log_harness.log
     data = log.active.data
     file = data.use()
 
@@ -188,15 +188,15 @@ def test_flush_interrupted_by_a_truncation_keeps_the_recovery_point(bench: LogHa
 
 
 @pytest.mark.parametrize("stop", ["restart", "reopen"])
-def test_truncated_log_reopens_unchanged(bench: LogHarness, stop: str) -> None:
-    bench.configure(segment_bytes=3000, index_interval_bytes=500)
-    bench.fill(10, epoch=1)
-    bench.log.truncate_to(5)
-    bench.fill(4, epoch=2)
-    getattr(bench, stop)()
-    assert bench.log.log_end_offset == 9
-    assert bench.log.epochs.entries == [(1, 0), (2, 5)]
-    assert bench.read_all() == list(range(9))
+def test_truncated_log_reopens_unchanged(log_harness: LogHarness, stop: str) -> None:
+    log_harness.configure(segment_bytes=3000, index_interval_bytes=500)
+    log_harness.fill(10, epoch=1)
+    log_harness.log.truncate_to(5)
+    log_harness.fill(4, epoch=2)
+    getattr(log_harness, stop)()
+    assert log_harness.log.log_end_offset == 9
+    assert log_harness.log.epochs.entries == [(1, 0), (2, 5)]
+    assert log_harness.read_all() == list(range(9))
 
 
 @pytest.mark.parametrize("seed", range(30))
@@ -205,20 +205,20 @@ def test_a_crash_within_a_truncation_leaves_no_hole(seed: int) -> None:
     disk = FaultyDisk(seed)
     disk.make_directories("/data")
     disk.sync_directory("/")
-    bench = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
-    bench.configure(segment_bytes=3000)
+    log_harness = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
+    log_harness.configure(segment_bytes=3000)
     for number in range(20):
-        bench.append(sized_batch(900 + number))
-    bench.log.flush()
+        log_harness.append(sized_batch(900 + number))
+    log_harness.log.flush()
     disk.inject(5, operation="rename", after=seed % 15, times=None)
     try:
-        bench.log.truncate_to(4)
+        log_harness.log.truncate_to(4)
     except OSError:
-        assert bench.log.offline
+        assert log_harness.log.offline
     disk.recover()
     disk.crash()
-    bench.reopen()
-    found = bench.read_all()
+    log_harness.reopen()
+    found = log_harness.read_all()
     assert found == list(range(len(found)))
     assert len(found) >= 4
 
@@ -228,82 +228,82 @@ def test_crash_after_a_reset_does_not_mix_old_and_new_records(seed: int) -> None
     disk = FaultyDisk(seed)
     disk.make_directories("/data")
     disk.sync_directory("/")
-    bench = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
-    bench.fill(3, epoch=1)
-    bench.log.flush()
-    bench.log.truncate_and_start_at(0)
-    bench.fill(3, epoch=2)
-    bench.log.roll()
-    bench.fill(1, epoch=2)
-    bench.log.roll()
-    bench.kill()
+    log_harness = LogHarness(disk, ManualClock(time_ms=NOW), "/data")
+    log_harness.fill(3, epoch=1)
+    log_harness.log.flush()
+    log_harness.log.truncate_and_start_at(0)
+    log_harness.fill(3, epoch=2)
+    log_harness.log.roll()
+    log_harness.fill(1, epoch=2)
+    log_harness.log.roll()
+    log_harness.kill()
     disk.crash()
-    bench.open()
-    assert len(bench.log.epochs.entries) <= 1
+    log_harness.open()
+    assert len(log_harness.log.epochs.entries) <= 1
 
 
 @pytest.mark.parametrize("damage", ["gone", "of an odd size", "garbage"])
-def test_truncation_rebuilds_a_corrupt_time_index(bench: LogHarness, damage: str) -> None:
-    bench.configure(segment_bytes=4000, index_interval_bytes=500)
-    bench.fill(10)
-    bench.log.close()
-    path = f"{bench.directory}/{4:020}.timeindex"
+def test_truncation_rebuilds_a_corrupt_time_index(log_harness: LogHarness, damage: str) -> None:
+    log_harness.configure(segment_bytes=4000, index_interval_bytes=500)
+    log_harness.fill(10)
+    log_harness.log.close()
+    path = f"{log_harness.directory}/{4:020}.timeindex"
     if damage == "gone":
-        bench.disk.remove(path)
+        log_harness.disk.remove(path)
     else:
-        bench.disk.write_file_atomically(path, b"\x01" * (13 if damage == "of an odd size" else 24))
-    bench.open(clean=True)
-    bench.log.truncate_to(6)
-    assert bench.read_all() == list(range(6))
-    found = bench.look_up(None)
+        log_harness.disk.write_file_atomically(path, b"\x01" * (13 if damage == "of an odd size" else 24))
+    log_harness.open(clean=True)
+    log_harness.log.truncate_to(6)
+    assert log_harness.read_all() == list(range(6))
+    found = log_harness.look_up(None)
     assert found is not None
-    assert (found.timestamp, bench.log.active.offset_of_max_timestamp) == (NOW, 4)
+    assert (found.timestamp, log_harness.log.active.offset_of_max_timestamp) == (NOW, 4)
 
 
-def overwrite_base_offset(bench, path, position, base_offset):
-    file = bench.disk.open(path)
+def overwrite_base_offset(log_harness, path, position, base_offset):
+    file = log_harness.disk.open(path)
     file.write_at(position, base_offset.to_bytes(8, "big", signed=True))
     file.close()
 
 
-def test_a_corrupt_base_offset_at_the_new_end_is_a_storage_error(bench: LogHarness) -> None:
-    bench.fill(3)
-    overwrite_base_offset(bench, bench.log.active.data.path, 1000, -5)
+def test_a_corrupt_base_offset_at_the_new_end_is_a_storage_error(log_harness: LogHarness) -> None:
+    log_harness.fill(3)
+    overwrite_base_offset(log_harness, log_harness.log.active.data.path, 1000, -5)
     with pytest.raises(OSError, match="before the segment begins"):
-        bench.log.truncate_to(2)
+        log_harness.log.truncate_to(2)
 
 
-def test_a_corrupt_base_offset_at_the_end_is_damage_even_without_checkpoints(bench: LogHarness) -> None:
-    bench.fill(3)
-    log = bench.log
+def test_a_corrupt_base_offset_at_the_end_is_damage_even_without_checkpoints(log_harness: LogHarness) -> None:
+    log_harness.fill(3)
+    log = log_harness.log
     log.close()
-    overwrite_base_offset(bench, log.active.data.path, 2000, -1)
+    overwrite_base_offset(log_harness, log.active.data.path, 2000, -1)
     with pytest.raises(CorruptLog, match="before the segment begins"):
-        Log.open(log.directory, log.config, bench.disk, ManualClock(), clean=True)
+        Log.open(log.directory, log.config, log_harness.disk, ManualClock(), clean=True)
 
 
 @pytest.mark.parametrize("offset", [0, 3])
-def test_wholly_truncated_segment_is_moved_instead_of_copied(bench: LogHarness, monkeypatch, offset: int) -> None:
+def test_wholly_truncated_segment_is_moved_instead_of_copied(log_harness: LogHarness, monkeypatch, offset: int) -> None:
     """A copy would block for longer, and needs free space."""
-    bench.configure(segment_bytes=3000)
-    bench.fill(6)
+    log_harness.configure(segment_bytes=3000)
+    log_harness.fill(6)
     monkeypatch.setattr(Quarantine, "copy", lambda *_: pytest.fail("copied"))
-    assert bench.log.truncate_to(offset)
-    assert bench.read_all() == list(range(offset))
+    assert log_harness.log.truncate_to(offset)
+    assert log_harness.read_all() == list(range(offset))
 
 
 @pytest.mark.parametrize("index_interval_bytes", [0, 4096])
-def test_max_timestamp_is_that_of_the_remaining_batches(bench: LogHarness, index_interval_bytes: int) -> None:
-    bench.configure(index_interval_bytes=index_interval_bytes)
+def test_max_timestamp_is_that_of_the_remaining_batches(log_harness: LogHarness, index_interval_bytes: int) -> None:
+    log_harness.configure(index_interval_bytes=index_interval_bytes)
     for delay_ms in (1, 3, 2, 4, 5, 6):
-        bench.append(batch(timestamp=NOW + delay_ms))
-    bench.log.truncate_to(3)
-    assert bench.log.active.max_timestamp == NOW + 3
+        log_harness.append(batch(timestamp=NOW + delay_ms))
+    log_harness.log.truncate_to(3)
+    assert log_harness.log.active.max_timestamp == NOW + 3
 
 
-def test_each_truncation_invalidates_the_work_that_began_before_it(bench: LogHarness) -> None:
-    bench.fill(3)
+def test_each_truncation_invalidates_the_work_that_began_before_it(log_harness: LogHarness) -> None:
+    log_harness.fill(3)
     for offset in (2, 1):
-        generation = bench.log.generation
-        bench.log.truncate_to(offset)
-        assert bench.log.generation > generation
+        generation = log_harness.log.generation
+        log_harness.log.truncate_to(offset)
+        assert log_harness.log.generation > generation

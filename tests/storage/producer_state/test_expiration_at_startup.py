@@ -22,11 +22,11 @@ DAY_MS = 86_400_000
     ],
 )
 def test_producers_that_survive_a_startup(stop, ages_ms, kept):
-    office = LogManagerHarness(FaultyDisk(1), ManualClock(time_ms=NOW), "/a")
-    log = office.manager.create("t", 0, ID_A)
+    manager_harness = LogManagerHarness(FaultyDisk(1), ManualClock(time_ms=NOW), "/a")
+    log = manager_harness.manager.create("t", 0, ID_A)
     for producer_id, age_ms in enumerate(ages_ms):
         records = batch(timestamp=NOW - age_ms, producer_id=producer_id, producer_epoch=0, base_sequence=0)
         assert not log.append_as_leader(records, 1, now_ms=NOW - age_ms).error
-    getattr(office, stop)()
-    assert office.manager.create("t", 0, ID_A).producers.by_id.keys() == kept
-    office.release()
+    getattr(manager_harness, stop)()
+    assert manager_harness.manager.create("t", 0, ID_A).producers.by_id.keys() == kept
+    manager_harness.release()

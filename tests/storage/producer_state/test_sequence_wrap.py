@@ -15,17 +15,19 @@ def sent(sequence: int, count: int) -> bytearray:
 
 @pytest.mark.parametrize("restart", [None, LogHarness.restart, LogHarness.reopen], ids=["running", "stopped", "killed"])
 @pytest.mark.parametrize(("count", "last_sequence"), [(2, MAX_SEQUENCE), (3, 0), (6, 3)])
-def test_the_next_batch_of_a_known_producer_wraps(bench: LogHarness, count: int, last_sequence: int, restart) -> None:
-    bench.append(sent(MAX_SEQUENCE - 2, 1))
-    bench.append(sent(MAX_SEQUENCE - 1, count))
+def test_the_next_batch_of_a_known_producer_wraps(
+    log_harness: LogHarness, count: int, last_sequence: int, restart
+) -> None:
+    log_harness.append(sent(MAX_SEQUENCE - 2, 1))
+    log_harness.append(sent(MAX_SEQUENCE - 1, count))
     if restart is not None:
-        restart(bench)
-    assert bench.log.producers.by_id[1].last_sequence == last_sequence
+        restart(log_harness)
+    assert log_harness.log.producers.by_id[1].last_sequence == last_sequence
 
-    retry = bench.append(sent(MAX_SEQUENCE - 1, count))
+    retry = log_harness.append(sent(MAX_SEQUENCE - 1, count))
     assert (retry.duplicate, retry.base_offset) == (True, 1)
 
     following = (last_sequence + 1) & MAX_SEQUENCE
-    assert bench.try_append(sent(following + 1, 1)).error is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
-    appended = bench.append(sent(following, 1))
+    assert log_harness.try_append(sent(following + 1, 1)).error is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+    appended = log_harness.append(sent(following, 1))
     assert (appended.duplicate, appended.base_offset) == (False, 1 + count)

@@ -11,7 +11,7 @@ import pytest
 from blumfeld.checks.crash import NotChecked
 from blumfeld.checks.crash.dependencies.tables import Tables
 from tests.checks.crash.verdict import models
-from tests.checks.crash.verdict.models import ALL, Bench
+from tests.checks.crash.verdict.models import ALL, ModelRunner
 from tests.helpers.databases import PASSWORD, sql
 
 pytestmark = pytest.mark.interop
@@ -109,17 +109,17 @@ def test_each_child_row_belongs_to_its_order(database_url, schema, key):
         for n, order in enumerate(models.ORDERS)
     ]
     with psycopg.connect(database_url, autocommit=True) as connection:
-        bench = Bench(shop(connection, schema, key), orders)
-        assert bench.evidence.expectation.not_checked == []
-        assert bench.results(ALL[::-1]) == set()
-        assert bench.results(ALL[:7], ALL[5:]) == {"explained"}
+        runner = ModelRunner(shop(connection, schema, key), orders)
+        assert runner.evidence.expectation.not_checked == []
+        assert runner.results(ALL[::-1]) == set()
+        assert runner.results(ALL[:7], ALL[5:]) == {"explained"}
         letter = models.effect("orders.dlq", orders[6])
-        assert bench.results(ALL[:6] + ALL[7:], extra=[letter], faults=["error"]) == {"explained"}
-        record, parents = bench.run(ALL), ("(table customers)", "(table products)", "(table orders)")
+        assert runner.results(ALL[:6] + ALL[7:], extra=[letter], faults=["error"]) == {"explained"}
+        record, parents = runner.run(ALL), ("(table customers)", "(table products)", "(table orders)")
         children = [row for row in record.effects if row.place not in parents]
         owners = set()
         for child in children[::3]:
-            [outcome] = bench.judge(replace(record, effects=[row for row in record.effects if row is not child]))
+            [outcome] = runner.judge(replace(record, effects=[row for row in record.effects if row is not child]))
             assert (outcome.result, len(outcome.inputs)) == ("lost", 1)
             owners.update(outcome.inputs)
         assert len(owners) >= len(orders) / 3

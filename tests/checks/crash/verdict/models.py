@@ -113,7 +113,7 @@ totals = per_customer(cents)
 states = per_customer(lambda orders: orders[-1]["state"])
 
 
-class Bench:
+class ModelRunner:
     """Runs a model as the crash test runs a service. Inputs are given as indexes into `orders`."""
 
     def __init__(self, model, orders=ORDERS, *, batch_size=3, vary=lambda record: record, **options):

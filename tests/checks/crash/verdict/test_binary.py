@@ -9,7 +9,7 @@ from blumfeld.checks.crash.verdict.binary import MAX_INFLATED_BYTES, _bytes
 from blumfeld.checks.crash.verdict.content import probe_lines
 from blumfeld.client.producing import Message
 from tests.checks.crash.verdict import models
-from tests.checks.crash.verdict.models import ALL, SEEDS, Bench, cents
+from tests.checks.crash.verdict.models import ALL, SEEDS, ModelRunner, cents
 from tests.checks.crash.verdict.twins import FORMATS, ORDERS, PARTS, Twin, as_json
 
 RESTART, REDELIVERY, LOSS = (ALL[:5], ALL[5:]), (ALL[:6], ALL[4:]), (ALL[:5], ALL[6:])
@@ -166,7 +166,7 @@ def test_an_id_is_found_between_any_bytes(data):
     def model(lives):
         return [record_content("out", Message(b"\0" + order["id"].encode()), None) for order in models.flat(lives)]
 
-    owners = Bench(model).evidence.expectation.ownership.owners(record_content("out", Message(data), None))
+    owners = ModelRunner(model).evidence.expectation.ownership.owners(record_content("out", Message(data), None))
     assert [owner.id for owner in owners] == ["o-1"]
 
 

@@ -21,7 +21,7 @@ from tests.checks.crash.verdict.models import (
     NOW_S,
     ORDERS,
     SEEDS,
-    Bench,
+    ModelRunner,
     both,
     cents,
     deduplicating,
@@ -376,19 +376,19 @@ CASES = {
 }
 
 
-def run_case(name, **bench_options):
+def run_case(name, **runner_options):
     model, lives, facts, _ = CASES[name]
     options = {key: facts[key] for key in facts.keys() & {"orders", "is_exactly_once", "ignored_fields"}}
-    bench = Bench(model, **options, **bench_options)
-    return bench, bench.results(*lives, **{key: facts[key] for key in facts.keys() - options.keys()})
+    runner = ModelRunner(model, **options, **runner_options)
+    return runner, runner.results(*lives, **{key: facts[key] for key in facts.keys() - options.keys()})
 
 
 @pytest.mark.parametrize("name", CASES)
 def test_the_result_of_a_run(name):
-    bench, results = run_case(name)
+    runner, results = run_case(name)
     assert results == set(CASES[name][-1].split())
-    assert bench.evidence.expectation.caused
-    assert bench.evidence.expectation.not_checked == []
+    assert runner.evidence.expectation.caused
+    assert runner.evidence.expectation.not_checked == []
 
 
 @pytest.mark.parametrize("name", [name for name, case in CASES.items() if "ignored_fields" not in case[2]])
@@ -397,13 +397,13 @@ def test_a_variant_of_a_service_keeps_its_result(name):
     expected = set(CASES[name][-1].split())
     for seed in SEEDS[: len(SEEDS) // 4]:
         variant = Variant(random.Random(f"{name} {seed}"))
-        bench, results = run_case(name, vary=variant)
+        runner, results = run_case(name, vary=variant)
         consumed = {variant.names.get(("topic", topic)) for topic in CASES[name][2].get("consumed", ())}
         if "lost" in expected and not consumed.isdisjoint(FAILURE_TOPICS):  # the service may only log such a topic
             assert results == expected - {"lost"} | {"undecided"}, f"seed {seed}: {variant}"
         else:
             assert results & {*KINDS} == expected & {*KINDS}, f"seed {seed}: {variant}"
-        is_clean = results <= {"explained"} and not bench.evidence.expectation.not_checked
+        is_clean = results <= {"explained"} and not runner.evidence.expectation.not_checked
         assert is_clean == (expected <= {"explained"}), f"seed {seed}: {variant}"
 
 
@@ -438,22 +438,22 @@ def test_other_names_mean_nothing(place):
 
 
 def test_a_table_whose_rows_the_service_deletes_holds_no_dead_letters():
-    bench = Bench(invoices)
-    first, second = bench.evidence.clean
-    bench.evidence = replace(bench.evidence, clean=[replace(first, consumed=frozenset(["(table outbox)"])), second])
-    assert bench.results(*without(5), **ERROR, **line("o-6", "(table outbox)")) == {"explained", "undecided"}
+    runner = ModelRunner(invoices)
+    first, second = runner.evidence.clean
+    runner.evidence = replace(runner.evidence, clean=[replace(first, consumed=frozenset(["(table outbox)"])), second])
+    assert runner.results(*without(5), **ERROR, **line("o-6", "(table outbox)")) == {"explained", "undecided"}
 
 
 def test_a_stuck_count_names_its_uncommitted_input():
-    bench = Bench(per_customer(len))
-    assert bench.results(ALL[:4], ALL[5:]) == {"lost"}
-    (outcome,) = bench.judge(bench.run(*without(10), uncommitted=[10]))
+    runner = ModelRunner(per_customer(len))
+    assert runner.results(ALL[:4], ALL[5:]) == {"lost"}
+    (outcome,) = runner.judge(runner.run(*without(10), uncommitted=[10]))
     assert (outcome.result, 10 in outcome.inputs) == ("stuck", True)
 
 
 def test_a_change_that_does_not_repeat_is_no_finding():
-    bench = Bench(means)
-    assert [outcome.result for outcome in bench.judge(bench.run(*without(5)), bench.run(ALL))] == ["unknown"]
+    runner = ModelRunner(means)
+    assert [outcome.result for outcome in runner.judge(runner.run(*without(5)), runner.run(ALL))] == ["unknown"]
 
 
 @pytest.mark.parametrize("spell", [lambda n: f"o-{n}", int], ids=["text", "number"])
@@ -467,40 +467,42 @@ def test_a_change_that_does_not_repeat_is_no_finding():
     ],
 )
 def test_exactly_the_dropped_and_the_repeated_inputs_are_named(render, spell):
-    bench = Bench(each(PROBE, render), [order | {"id": spell(n)} for n, order in enumerate(ORDERS, 1)], **ONCE)
+    runner = ModelRunner(each(PROBE, render), [order | {"id": spell(n)} for n, order in enumerate(ORDERS, 1)], **ONCE)
     for dropped in ALL:
-        outcomes = bench.judge(bench.run(*without(dropped), [ALL[dropped - 1]]))
+        outcomes = runner.judge(runner.run(*without(dropped), [ALL[dropped - 1]]))
         assert sorted((o.result, *o.inputs) for o in outcomes) == [("duplicated", ALL[dropped - 1]), ("lost", dropped)]
 
 
 def test_a_low_total_names_the_input_that_it_lacks():
-    bench = Bench(totals)
+    runner = ModelRunner(totals)
     for dropped in ALL:
-        assert [set(outcome.inputs) for outcome in bench.judge(bench.run(*without(dropped)))] == [{dropped}]
+        assert [set(outcome.inputs) for outcome in runner.judge(runner.run(*without(dropped)))] == [{dropped}]
 
 
 def test_generated_ids_times_and_row_numbers_are_masked():
-    found = masks(Bench(both(invoices, rows)).evidence.expectation)
+    found = masks(ModelRunner(both(invoices, rows)).evidence.expectation)
     assert found == [("invoices", "value.at"), ("invoices", "value.id"), ("probe", "value.1")]
 
 
 def test_a_varying_field_from_the_inputs_is_not_checked():
     turns = count()
-    expectation = Bench(per_customer(lambda orders: orders[next(turns) % len(orders)]["state"])).evidence.expectation
+    expectation = ModelRunner(
+        per_customer(lambda orders: orders[next(turns) % len(orders)]["state"])
+    ).evidence.expectation
     assert (masks(expectation), [text.split()[0] for text in expectation.not_checked]) == ([], ["value.2"])
 
 
 def test_clean_runs_may_differ_in_repeats_but_not_in_losses():
-    bench = Bench(invoices)
-    bench.evidence = replace(bench.evidence, clean=[bench.run([*ALL, 0]), bench.run([*ALL, 5])])
-    assert (bench.results(ALL), bench.results(*without(5))) == (set(), {"lost"})
-    expectation = replace(bench.evidence, clean=[bench.run(ALL), bench.run(ALL[3:])]).expectation
+    runner = ModelRunner(invoices)
+    runner.evidence = replace(runner.evidence, clean=[runner.run([*ALL, 0]), runner.run([*ALL, 5])])
+    assert (runner.results(ALL), runner.results(*without(5))) == (set(), {"lost"})
+    expectation = replace(runner.evidence, clean=[runner.run(ALL), runner.run(ALL[3:])]).expectation
     assert (expectation.caused, len(expectation.not_checked)) == ([], 1)
 
 
 def test_an_offset_is_not_taken_for_a_short_id():
     orders = [order | {"id": n} for n, order in enumerate(ORDERS, 1)]
-    ownership = Bench(invoices, orders).evidence.expectation.ownership
+    ownership = ModelRunner(invoices, orders).evidence.expectation.ownership
     assert ownership.mentioned(effect("dead", {"offset": 3, "payload": json.dumps(orders[6])})) == {6}
 
 
@@ -515,11 +517,11 @@ def test_an_offset_is_not_taken_for_a_short_id():
     ],
 )
 def test_the_cause_of_a_loss_follows_from_the_record(scenario, fetches, is_committed_at_stop, cause):
-    bench = Bench(invoices)
+    runner = ModelRunner(invoices)
     stop = Snapshot([], frozenset(ALL), frozenset([0] * is_committed_at_stop))
-    record = bench.run(*without(0), snapshots=[stop])
+    record = runner.run(*without(0), snapshots=[stop])
     record = replace(record, deliveries=record.deliveries[:1] * fetches + record.deliveries[1:])
-    assert find_cause("lost", scenario, bench.judge(record), record, bench.evidence.expectation)[0] == cause
+    assert find_cause("lost", scenario, runner.judge(record), record, runner.evidence.expectation)[0] == cause
 
 
 def test_deeply_nested_and_huge_values_are_only_text():
@@ -529,7 +531,7 @@ def test_deeply_nested_and_huge_values_are_only_text():
 
 @pytest.mark.parametrize("tail", ["\ufffdk|\ufffd", "\ufffd[\ufffd]"], ids=["row", "array"])
 def test_random_bytes_that_resemble_another_format_keep_their_input(tail):
-    ownership = Bench(CASES["raw random bytes"][0]).evidence.expectation.ownership
+    ownership = ModelRunner(CASES["raw random bytes"][0]).evidence.expectation.ownership
     assert [owner.id for owner in ownership.owners(effect("out", f"o-1 {tail}"))] == ["o-1"]
 
 
@@ -539,8 +541,8 @@ def test_a_probe_may_print_one_json_array():
 
 @pytest.mark.parametrize("model", [invoices, totals])
 def test_an_outcome_names_the_dead_letter_topic_that_explains_it(model):
-    bench = Bench(model)
-    outcomes = bench.judge(bench.run(*without(5), faults=["error"], extra=[letter(5, "parked")]))
+    runner = ModelRunner(model)
+    outcomes = runner.judge(runner.run(*without(5), faults=["error"], extra=[letter(5, "parked")]))
     assert [place for outcome in outcomes for place in outcome.dead_letters] == ["parked"]
 
 
@@ -554,7 +556,7 @@ def test_each_rule_in_the_module_headers_names_a_function():
 
 @pytest.mark.parametrize(("position", "expected"), [(0, "unknown"), (len(ALL), "duplicated")])
 def test_only_a_further_total_after_the_last_one_is_a_repeat(position, expected):
-    bench = Bench(running_totals, **ONCE)
-    record = bench.run(ALL, again=ALL)
+    runner = ModelRunner(running_totals, **ONCE)
+    record = runner.run(ALL, again=ALL)
     record.effects.insert(position, effect("totals", {"balance": 9}, "ana"))
-    assert [outcome.result for outcome in bench.judge(record)] == [expected]
+    assert [outcome.result for outcome in runner.judge(record)] == [expected]

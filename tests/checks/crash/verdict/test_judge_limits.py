@@ -11,7 +11,7 @@ from blumfeld.checks.crash.verdict.record import Fed, Snapshot
 from tests.checks.crash.verdict.models import (
     ALL,
     ORDERS,
-    Bench,
+    ModelRunner,
     both,
     cents,
     each,
@@ -340,12 +340,12 @@ CASES = {
 }
 
 
-def record_of(bench, lives, edit=list, odd_records=0, redelivered=None, **facts):
+def record_of(runner, lives, edit=list, odd_records=0, redelivered=None, **facts):
     """Return the record of a run. `edit` changes its effects, and `redelivered` replaces its redeliveries."""
-    record = bench.run(*lives, **facts)
+    record = runner.run(*lives, **facts)
     odd_inputs = [Fed("odd", ("orders", 0), 99, effect("orders", "?"), None, is_odd=True)] * odd_records
     if redelivered is not None:
-        record = replace(record, deliveries=bench.run(ALL, again=redelivered).deliveries)
+        record = replace(record, deliveries=runner.run(ALL, again=redelivered).deliveries)
     return replace(record, effects=edit(record.effects), inputs=[*record.inputs, *odd_inputs])
 
 
@@ -353,8 +353,8 @@ def record_of(bench, lives, edit=list, odd_records=0, redelivered=None, **facts)
 def test_the_result_of_a_run(name):
     model, lives, facts, expected = CASES[name]
     options = {key: facts[key] for key in facts.keys() & {"orders", "is_exactly_once"}}
-    bench = Bench(model, **options)
-    outcomes = bench.judge(record_of(bench, lives, **{key: facts[key] for key in facts.keys() - options.keys()}))
+    runner = ModelRunner(model, **options)
+    outcomes = runner.judge(record_of(runner, lives, **{key: facts[key] for key in facts.keys() - options.keys()}))
     results, _, reason = expected.partition(": ")
     assert {outcome.result for outcome in outcomes} == set(results.split()), [(o.result, o.reason) for o in outcomes]
     assert any(reason in outcome.reason for outcome in outcomes)
@@ -362,8 +362,8 @@ def test_the_result_of_a_run(name):
 
 def test_a_word_that_the_input_has_states_no_failure():
     orders = [order | {"note": "rejected"} for order in ORDERS]
-    bench = Bench(each(PROBE, lambda order, _: f"{order['id']}|done"), orders)
-    assert bench.results(*without(5), **ERROR, **sent(PROBE, o6="rejected")) == {"unknown"}
+    runner = ModelRunner(each(PROBE, lambda order, _: f"{order['id']}|done"), orders)
+    assert runner.results(*without(5), **ERROR, **sent(PROBE, o6="rejected")) == {"unknown"}
 
 
 def test_a_row_that_is_replaced_teaches_the_id_but_an_untouched_one_does_not():
@@ -372,15 +372,15 @@ def test_a_row_that_is_replaced_teaches_the_id_but_an_untouched_one_does_not():
         waiting = [effect(PROBE, f"{order['id']}|open") for order in ORDERS if order not in handled]
         return [*waiting, *(effect("(table people)", name) for name in ("ana", "ben", "chi"))]
 
-    ownership = Bench(queue).evidence.expectation.ownership
+    ownership = ModelRunner(queue).evidence.expectation.ownership
     assert [bool(ownership.owners(row)) for row in queue([])[11:13]] == [True, False]
 
 
 def test_the_restart_run_is_requested_only_if_a_repeat_does_not_explain_a_total():
-    bench = Bench(per_customer(cents))
-    evidence = replace(bench.evidence, stepwise=bench.stepwise())
+    runner = ModelRunner(per_customer(cents))
+    evidence = replace(runner.evidence, stepwise=runner.stepwise())
     for lives, needs in [(REDELIVERY, None), ([ALL[:5], ALL[6:]], "restart"), (without(5), None)]:
-        assert [outcome.needs for outcome in judge(evidence, bench.run(*lives), None)] == [needs]
+        assert [outcome.needs for outcome in judge(evidence, runner.run(*lives), None)] == [needs]
 
 
 @pytest.mark.parametrize(
@@ -392,9 +392,11 @@ def test_the_restart_run_is_requested_only_if_a_repeat_does_not_explain_a_total(
     ],
 )
 def test_a_second_run_must_give_a_constant_the_same_value_for_the_same_input(first, second, result):
-    bench = Bench(marked("a|z"))
+    runner = ModelRunner(marked("a|z"))
     handled = without(5, 6) if len(second["extra"]) == 2 else without(5)
-    assert [o.result for o in bench.judge(bench.run(*without(5), **first), bench.run(*handled, **second))] == [result]
+    assert [o.result for o in runner.judge(runner.run(*without(5), **first), runner.run(*handled, **second))] == [
+        result
+    ]
 
 
 @pytest.mark.parametrize(("place", "result"), [("out", "wrong"), ("audit", "unknown")])
@@ -402,15 +404,15 @@ def test_a_second_run_may_change_a_computed_field_for_any_input_of_the_same_topi
     def run(place, index):
         changed = effect(place, {"order": ORDERS[index]["id"], "gross": 1})
         edited = [changed if (e.place, e.fields["value.order"]) == (place, ORDERS[index]["id"]) else e for e in effects]
-        return replace(bench.run(ALL), effects=edited)
+        return replace(runner.run(ALL), effects=edited)
 
     gross = partial(per_life, lambda _, order: {"gross": order["cents"] * 3})
-    bench = Bench(both(gross("out"), gross("audit")))
-    effects = bench.effects(ALL)
-    assert [outcome.result for outcome in bench.judge(run("out", 5), run(place, 6))] == [result]
+    runner = ModelRunner(both(gross("out"), gross("audit")))
+    effects = runner.effects(ALL)
+    assert [outcome.result for outcome in runner.judge(run("out", 5), run(place, 6))] == [result]
 
 
 def test_the_restart_run_restarts_after_half_and_three_quarters_of_the_inputs():
-    bench = Bench(per_life(lambda life, _: {"by": life}))
-    bench.results(*RESTART)
-    assert "".join(found.fields["value.by"] for found in bench.evidence.restart.effects) == "111111222333"
+    runner = ModelRunner(per_life(lambda life, _: {"by": life}))
+    runner.results(*RESTART)
+    assert "".join(found.fields["value.by"] for found in runner.evidence.restart.effects) == "111111222333"

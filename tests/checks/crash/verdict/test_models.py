@@ -7,7 +7,7 @@ import pytest
 
 from blumfeld.checks.crash.verdict.outcome import KINDS
 from tests.checks.crash.verdict import models
-from tests.checks.crash.verdict.models import CUSTOMERS, SEEDS, Bench, cents, per_customer, running_totals
+from tests.checks.crash.verdict.models import CUSTOMERS, SEEDS, ModelRunner, cents, per_customer, running_totals
 from tests.checks.crash.verdict.variants import Variant
 
 MODELS = {
@@ -31,8 +31,8 @@ MODELS = {
 }
 
 
-def new_bench(model, chance, *, is_round=False, **options):
-    """Return a bench with random inputs. Round amounts make sums coincide, and some amounts are debits."""
+def new_runner(model, chance, *, is_round=False, **options):
+    """Return a runner with random inputs. Round amounts make sums coincide, and some amounts are debits."""
     spell = chance.choice([lambda n: f"o-{n}", lambda n: n + 1, lambda n: f"{chance.getrandbits(64):x}"])
     signs, names = chance.choice([[1], [1, -1]]), CUSTOMERS * 2 + chance.choices(CUSTOMERS, k=chance.randint(3, 7))
     orders = [
@@ -44,13 +44,13 @@ def new_bench(model, chance, *, is_round=False, **options):
         }
         for n, name in enumerate(names)
     ]
-    return Bench(model, orders, batch_size=chance.randint(1, 5), **options)
+    return ModelRunner(model, orders, batch_size=chance.randint(1, 5), **options)
 
 
-def crash(bench, chance, *, commits_first):
+def crash(runner, chance, *, commits_first):
     """Return the inputs of two lifetimes, and those that were fetched twice. The partitions take turns at random."""
-    queues = [[fed.index for fed in bench.inputs if fed.partition[1] == number] for number in (0, 1)]
-    order = [chance.choice([queue for queue in queues if queue]).pop(0) for _ in bench.inputs]
+    queues = [[fed.index for fed in runner.inputs if fed.partition[1] == number] for number in (0, 1)]
+    order = [chance.choice([queue for queue in queues if queue]).pop(0) for _ in runner.inputs]
     handled = chance.randint(3, len(order) - 1)
     committed = handled + chance.randint(1, 3) if commits_first else handled - chance.randint(0, 3)
     return order[:handled], order[committed:], order[committed : committed + chance.randint(0, 9)]
@@ -61,10 +61,10 @@ def test_a_correct_service_is_never_accused(name):
     for seed in SEEDS:
         chance, is_exactly_once = random.Random(f"{name} {seed}"), seed % 3 == 0
         model = models.deduplicating(MODELS[name]) if is_exactly_once else MODELS[name]
-        bench = new_bench(model, chance, is_round=seed % 2, is_exactly_once=is_exactly_once)
+        runner = new_runner(model, chance, is_round=seed % 2, is_exactly_once=is_exactly_once)
         for _ in range(3):
-            *lives, again = crash(bench, chance, commits_first=False)
-            outcomes = bench.judge(bench.run(*lives, again=again, faults=chance.choice([[], ["error"]])))
+            *lives, again = crash(runner, chance, commits_first=False)
+            outcomes = runner.judge(runner.run(*lives, again=again, faults=chance.choice([[], ["error"]])))
             assert [outcome for outcome in outcomes if outcome.result in KINDS] == [], f"seed {seed}"
 
 
@@ -73,15 +73,15 @@ def test_a_loss_that_changes_the_final_effects_never_passes(name):
     reported = 0
     for seed in SEEDS:
         chance = random.Random(f"{name} {seed}")
-        bench = new_bench(MODELS[name], chance, is_round=seed % 2)
+        runner = new_runner(MODELS[name], chance, is_round=seed % 2)
         for _ in range(3):
-            *lives, again = crash(bench, chance, commits_first=True)
-            record = bench.run(*lives, again=again)
+            *lives, again = crash(runner, chance, commits_first=True)
+            record = runner.run(*lives, again=again)
             clean, actual = (
-                {e.key or e.text: e.text for e in run.effects} for run in (bench.evidence.clean[0], record)
+                {e.key or e.text: e.text for e in run.effects} for run in (runner.evidence.clean[0], record)
             )
-            results = {outcome.result for outcome in bench.judge(record)}
-            assert clean == actual or results - {"explained"} or bench.evidence.expectation.not_checked, f"seed {seed}"
+            results = {outcome.result for outcome in runner.judge(record)}
+            assert clean == actual or results - {"explained"} or runner.evidence.expectation.not_checked, f"seed {seed}"
             reported += "lost" in results
     assert reported >= len(SEEDS) / 2
 
@@ -90,9 +90,9 @@ def test_a_loss_that_changes_the_final_effects_never_passes(name):
 def test_state_that_a_restart_forgets_never_passes(name):
     for seed in SEEDS:
         chance = random.Random(f"{name} {seed}")
-        bench = new_bench(models.forgetful(MODELS[name]), chance)
-        everything = list(range(len(bench.inputs)))
-        assert bench.results(everything[:5], everything[chance.randint(3, 5) :]) & {"wrong", "lost"}, f"seed {seed}"
+        runner = new_runner(models.forgetful(MODELS[name]), chance)
+        everything = list(range(len(runner.inputs)))
+        assert runner.results(everything[:5], everything[chance.randint(3, 5) :]) & {"wrong", "lost"}, f"seed {seed}"
 
 
 @pytest.mark.parametrize("commits_first", [False, True], ids=["correct", "commits first"])
@@ -100,10 +100,10 @@ def test_state_that_a_restart_forgets_never_passes(name):
 def test_a_variant_neither_hides_a_finding_nor_adds_one(name, commits_first):
     def results(seed, **options):
         chance = random.Random(f"{name} {seed}")
-        bench = new_bench(MODELS[name], chance, is_round=seed % 2, **options)
-        *lives, again = crash(bench, chance, commits_first=commits_first)
-        found = bench.results(*lives, again=again, faults=chance.choice([[], ["error"]]))
-        return found | {"unknown" for _ in bench.evidence.expectation.not_checked}
+        runner = new_runner(MODELS[name], chance, is_round=seed % 2, **options)
+        *lives, again = crash(runner, chance, commits_first=commits_first)
+        found = runner.results(*lives, again=again, faults=chance.choice([[], ["error"]]))
+        return found | {"unknown" for _ in runner.evidence.expectation.not_checked}
 
     for seed in SEEDS[: len(SEEDS) // 4]:
         variant = Variant(random.Random(f"{name} variant {seed}"))

@@ -8,7 +8,7 @@ import pytest
 from blumfeld.checks.crash.verdict.content import Reference
 from blumfeld.checks.crash.verdict.outcome import KINDS
 from tests.checks.crash.verdict import models
-from tests.checks.crash.verdict.models import ALL, Bench, both, effect, flat
+from tests.checks.crash.verdict.models import ALL, ModelRunner, both, effect, flat
 
 ORDERS = [
     order | {"id": n + 1, "items": [{"sku": f"sku-{(n + k) % 5}", "quantity": k + 1} for k in range(4)]}
@@ -36,24 +36,24 @@ def shop(lives):
 
 
 def test_other_keys_are_no_difference_even_if_they_equal_quantities():
-    bench = Bench(shop, ORDERS)
-    assert bench.evidence.expectation.not_checked == []
-    assert bench.results(ALL[::-1]) == set()
+    runner = ModelRunner(shop, ORDERS)
+    assert runner.evidence.expectation.not_checked == []
+    assert runner.results(ALL[::-1]) == set()
 
 
 def test_the_loss_of_any_item_is_found_for_its_order():
-    bench = Bench(shop, ORDERS)
-    record = bench.run(ALL)
+    runner = ModelRunner(shop, ORDERS)
+    record = runner.run(ALL)
     for position, item in enumerate(found for found in record.effects if found.references[1:]):
-        [outcome] = bench.judge(replace(record, effects=[found for found in record.effects if found is not item]))
+        [outcome] = runner.judge(replace(record, effects=[found for found in record.effects if found is not item]))
         assert (outcome.result, outcome.inputs) == ("lost", (position // 4,))
 
 
 def test_an_item_of_another_product_is_wrong():
-    bench = Bench(shop, ORDERS)
-    *others, last = (record := bench.run(ALL)).effects
+    runner = ModelRunner(shop, ORDERS)
+    *others, last = (record := runner.run(ALL)).effects
     mistaken = row("items", {"id": 48}, order=last.references[0].row, product=others[4])
-    [outcome] = bench.judge(replace(record, effects=[*others, mistaken]))
+    [outcome] = runner.judge(replace(record, effects=[*others, mistaken]))
     assert outcome.result == "wrong"
     assert "value.product should be the row of sku-4, not the row of sku-0" in outcome.effects[0]
 
@@ -64,8 +64,8 @@ def test_a_counter_with_any_name_is_no_id(restart, step):
     def progress(lives):
         return [effect("metrics", {"n": n}) for life in lives for n in range(step, len(flat([life])) + 1, step)]
 
-    bench = Bench(both(models.invoices, progress), ORDERS)
-    assert bench.results(ALL[:restart], ALL[restart:]).isdisjoint(KINDS)
+    runner = ModelRunner(both(models.invoices, progress), ORDERS)
+    assert runner.results(ALL[:restart], ALL[restart:]).isdisjoint(KINDS)
 
 
 def test_a_count_for_each_key_is_no_id():
@@ -74,4 +74,4 @@ def test_a_count_for_each_key_is_no_id():
         return [effect("visits", {"n": names[: at + 1].count(name)}, name) for at, name in enumerate(names)]
 
     orders = [order | {"customer": models.CUSTOMERS[n % 2]} for n, order in enumerate(ORDERS)]
-    assert {cell.owner.id for cell in Bench(counts, orders).evidence.expectation.clean} == {"ana", "ben"}
+    assert {cell.owner.id for cell in ModelRunner(counts, orders).evidence.expectation.clean} == {"ana", "ben"}

@@ -1,4 +1,4 @@
-"""Model services that write the same data as JSON and in binary formats, on a bench whose clock advances."""
+"""Model services that write the same data as JSON and in binary formats, on a runner whose clock advances."""
 
 import gzip
 import json
@@ -12,7 +12,7 @@ from blumfeld.checks.crash.verdict.history import RESTART_SHARES
 from blumfeld.checks.crash.verdict.judge import judge
 from blumfeld.client.producing import Message
 from tests.checks.crash.verdict import models
-from tests.checks.crash.verdict.models import NOW_S, Bench
+from tests.checks.crash.verdict.models import NOW_S, ModelRunner
 
 ORDERS = [order | {"id": f"o-{n}"} for n, order in enumerate(models.ORDERS, 101)]
 PARTS = ["value", "value without a key", "whole value", "key", "header"]
@@ -56,7 +56,7 @@ FORMATS = {
 }
 
 
-class Twin(Bench):
+class Twin(ModelRunner):
     """A service that writes `extra(twin)` into one part of each order's record.
 
     Args:

@@ -82,7 +82,7 @@ class Page:
         return found[-1]
 
 
-class Surfer:
+class ConsoleClient:
     """An HTTP client with its own in-process console. `options` are passed to `Console`."""
 
     def __init__(
@@ -121,7 +121,7 @@ class Surfer:
             timeout=60,
         )
 
-    async def __aenter__(self) -> Surfer:
+    async def __aenter__(self) -> ConsoleClient:
         return self
 
     async def __aexit__(
@@ -173,7 +173,7 @@ async def site_of(servers: str, **options: Any) -> AsyncIterator[str]:
     from blumfeld.launch.processes.console import HOST, open_socket, url_of
 
     listening, stopping = open_socket(HOST, 0), asyncio.Event()
-    serving = asyncio.create_task(serve(Surfer(servers, **options).console, listening, stopping))
+    serving = asyncio.create_task(serve(ConsoleClient(servers, **options).console, listening, stopping))
     try:
         yield url_of(listening)
     finally:
