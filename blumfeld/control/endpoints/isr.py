@@ -102,6 +102,7 @@ async def _shrink_isr(node: Node, partition: Partition, isr: set[int]) -> None:
     """
     clock, leadership = node.member.env.clock, partition.leader_state
     deadline = clock.monotonic() + SHRINK_TIMEOUT_S
+    was_leader = partition.is_leader
     while partition.is_leader and not leadership.isr.committed <= isr:
         if clock.monotonic() > deadline:
             raise BadRequest(f"timed out waiting for the controller to shrink the ISR of {partition.topic}")
@@ -112,6 +113,11 @@ async def _shrink_isr(node: Node, partition: Partition, isr: set[int]) -> None:
             if leadership.shrink(clock.monotonic()):
                 _replicas(node).notify_waiters(partition)
         await asyncio.sleep(_POLL_S)
+    if was_leader and not leadership.isr.committed <= isr:
+        raise BadRequest(
+            f"the ISR of {partition.topic}-{partition.index} was not shrunk, because the leader changed during the "
+            "call: retry with an ISR that includes the new leader"
+        )
 
 
 def _describe(topic: str, partition: int, isr: list[Any]) -> FaultDescription:

@@ -102,7 +102,15 @@ def hold_isr(cluster: HasClient, topic: str, partition: int, isr: Sequence[int])
     replicas = sorted(cluster.kafka.replicas(topic, partition), key=lambda broker: (broker == leader, broker in isr))
     keywords = {"topic": topic, "partition": partition, "isr": list(isr)}
     calls = [(cluster.brokers[item], "isr/hold", keywords) for item in replicas if cluster.brokers[item].is_running]
-    return inject(f"the ISR of {topic}-{partition} is held at {list(isr)}", calls)
+    handle = inject(f"the ISR of {topic}-{partition} is held at {list(isr)}", calls)
+    new_leader = cluster.kafka.leaders(topic)[partition]
+    if new_leader != leader and not set(cluster.kafka.isr(topic, partition)) <= set(isr):
+        handle.undo()
+        raise ControlError(
+            f"the ISR of {topic}-{partition} was not shrunk, because the leader changed during the call: retry with "
+            "an ISR that includes the new leader"
+        )
+    return handle
 
 
 def move_leader(cluster: HasClient, topic: str, partition: int, to: int) -> UndoHandle:

@@ -163,7 +163,7 @@ def has_leader(world):
 def with_blocked_reassignment(world):
     with_notes(world)
     world.controls()[world.contacted].call("links/cut", to=world.leader)
-    world.command("reassign --topic notes --replication-factor 3 --no-wait --execute")
+    world.command("reassign --topic notes --partition 0 --replicas {leader},{contacted} --no-wait --execute")
 
 
 def without_feature(world):
@@ -234,7 +234,12 @@ KIT = {
         with_offline_partition,
         may_raise="ELECTION_NOT_NEEDED",
     ),
-    "hold_isr": Row(lambda w: w.cluster.hold_isr("orders", 0, [w.leader]), lambda w: len(_orders(w).isr), 1),
+    "hold_isr": Row(
+        lambda w: w.cluster.hold_isr("orders", 0, [w.leader]),
+        lambda w: len(_orders(w).isr),
+        1,
+        may_raise="the leader changed",
+    ),
     "clock advance": visible(advance, days_ahead, 1),
     "clock freeze": visible(lambda w: w.cluster.clock.freeze(), is_frozen, True),
     "clock resume": visible(lambda w: w.cluster.clock.resume(), days_ahead, 0, advance),
