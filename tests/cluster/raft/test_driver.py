@@ -16,6 +16,7 @@ from blumfeld.cluster.raft.core.options import RaftOptions
 from blumfeld.cluster.raft.driver import NotLeaderError
 from blumfeld.cluster.raft.listener import BatchTooLargeError, LeaderAndEpoch, OffsetAndEpoch
 from blumfeld.cluster.raft.quorum_state import CorruptQuorumStateError
+from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import RealDisk
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.errors import ErrorCode
@@ -467,10 +468,12 @@ async def test_on_a_real_disk(tmp_path_factory: pytest.TempPathFactory, monkeypa
 
 
 async def test_the_latencies_of_several_commits_add_up() -> None:
-    node = await Machines(1).start()
-    node.driver.commits_s = earlier_s = 1e6
-    for record in (b"a", b"b"):
-        await node.commit(record)
+    clock = ManualClock()
+    node = await Machines(1, clock=clock).start()
+    for record, latency_s in (b"a", 2), (b"b", 3):
+        node.driver.append([record], 1)
+        clock.advance(latency_s)
+        await until(lambda record=record: record in node.recorder.records)
     await node.stop()
     assert node.driver.commits == 2
-    assert node.driver.commits_s >= earlier_s
+    assert node.driver.commits_s == 5

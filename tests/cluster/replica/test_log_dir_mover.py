@@ -2,29 +2,39 @@
 
 import asyncio
 import errno
-from unittest.mock import Mock
+from contextlib import closing
 
 import pytest
 
-from blumfeld.cluster.replica import log_dir_mover
-from blumfeld.cluster.replica.log_dir_move import Stage
-from blumfeld.config.kafka_config import Config
 from blumfeld.env.memory_disk import MemoryDisk
+from blumfeld.protocol.messages.metadata_log import ConfigRecord
 from blumfeld.testing.simulation import Universe
 from tests.cluster.replica.logs_harness import Broker
 from tests.helpers.waiting import DEFAULT_TIMEOUT_S, until
+from tests.storage.builders import sized_batch
 from tests.storage.manager_harness import ID_A, ID_B
+
+BROKER_RESOURCE = 4
+
+
+def start_moves(broker, batches=0):
+    """Create t-0 and u-0 with `batches` batches of 10 kB each, and start to move them to /b and /c."""
+    now_ms = broker.manager_harness.clock.time_ms()
+    for name, topic_id, destination in zip("tu", (ID_A, ID_B), broker.logs.directories[1:], strict=True):
+        topic, partition = broker.topic(topic_id)
+        topic.name = name
+        broker.commit(topic, partition)
+        replica = broker.replicas.find(topic_id, 0)
+        for _ in range(batches):
+            replica.log.append_as_leader(bytes(sized_batch(10_000, timestamp=now_ms)), 0, now_ms=now_ms)
+        broker.replicas.log_dir_mover.start_move(replica, destination)
 
 
 @pytest.fixture
 async def broker():
     """A broker whose moves of t-0 to /b and of u-0 to /c both wait for the controller."""
     broker = Broker(MemoryDisk(), "/a", "/b", "/c")
-    for name, topic_id, destination in zip("tu", (ID_A, ID_B), broker.logs.directories[1:], strict=True):
-        topic, partition = broker.topic(topic_id)
-        topic.name = name
-        broker.commit(topic, partition)
-        broker.replicas.log_dir_mover.start_move(broker.replicas.find(topic_id, 0), destination)
+    start_moves(broker)
     await until(lambda: len(broker.reported) == 2)
     yield broker
     await broker.replicas.stop()
@@ -46,30 +56,30 @@ async def test_stop_ends_all_moves_and_keeps_their_future_logs(broker):
     assert [log.topic for log in broker.logs.futures] == ["t", "u"]
 
 
-def test_moves_copy_one_after_the_other_and_check_their_throttle_every_second(monkeypatch):
-    steps = []
+def test_throttled_moves_copy_one_after_the_other_and_soon_notice_a_higher_rate():
+    broker = Broker(MemoryDisk(), "/a", "/b", "/c")
 
-    def throttled_move(partition, *_):
-        def step():
-            steps.append(partition.topic)
-            if steps.count(partition.topic) == 3:
-                move.stage, move.is_done = Stage.DONE, True
-            return 3600.0
+    def set_rate(bytes_per_s):
+        name = "replica.alter.log.dirs.io.max.bytes.per.second"
+        broker.commit(ConfigRecord(resource_type=BROKER_RESOURCE, resource_name="1", name=name, value=str(bytes_per_s)))
 
-        move = Mock(partition=partition, stage=Stage.COPYING, is_done=False, step=step)
-        return move
+    def copied():
+        return {log.topic: log.log_end_offset for log in broker.logs.futures}
 
     async def move_two_partitions():
-        replicas = Mock(config=Config([]))
-        replicas.logs.create_future.return_value.log_end_offset = 0
-        mover = log_dir_mover.LogDirMover(replicas, Mock(), Mock(), Mock())
-        for topic in "tu":
-            mover.start_move(Mock(topic=topic), Mock())
-        await asyncio.sleep(7)  # in virtual time
-        await mover.stop()
+        set_rate(50_000)  # The broker's clock stands still, so the moves get the bytes of one second in total.
+        start_moves(broker, batches=20)
+        await asyncio.sleep(5)
+        assert 0 < copied()["t"] < 20
+        assert copied()["u"] == 0
 
-    monkeypatch.setattr(log_dir_mover, "LogDirMove", throttled_move)
-    universe = Universe(0)
-    universe.run(move_two_partitions())
-    universe.close()
-    assert steps == ["t"] * 3 + ["u"] * 3
+        set_rate(1)  # This rate asks for a pause of many hours.
+        await asyncio.sleep(5)
+        set_rate(1 << 30)
+        await asyncio.sleep(2)
+        assert copied() == {"t": 20, "u": 20}
+        await broker.replicas.stop()
+
+    with closing(Universe(0)) as universe:
+        universe.run(move_two_partitions())
+    broker.manager_harness.release()

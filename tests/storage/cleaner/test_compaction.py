@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import random
+import tracemalloc
 from dataclasses import replace
 from typing import Any
 
@@ -653,8 +654,17 @@ def test_search_for_markers_is_throttled_by_all_bytes_that_it_reads() -> None:
     assert sum(sizes) == due.total_bytes
 
 
-def test_segment_is_read_in_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(segment_reader, "CHUNK_BYTES", 200)
-    segment = full_history().log.segments[0]
-    batches = segment_reader.SegmentReader(segment, segment.data.use(), segment.size)
-    assert max(len(batches.chunk) for _ in batches) == 200
+def test_compaction_does_not_hold_a_whole_segment_in_memory() -> None:
+    history = History(segment_bytes=1 << 30)
+    for _ in range(80):
+        history.put("key", "v" * 100_000)
+    history.roll()
+    segment_bytes = history.log.size
+    tracemalloc.start()
+    try:
+        history.compact()
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert history.offsets() == [79]
+    assert peak_bytes < segment_bytes
