@@ -1,6 +1,7 @@
 """Worker threads do the syncs before and after a segment roll, and a power failure at any point leaves no hole."""
 
 import errno
+import threading
 from unittest.mock import Mock
 
 import pytest
@@ -101,6 +102,52 @@ def test_truncation_during_a_preparation_needs_another_sync(during):
     assert log.has_unsynced_truncation if during == "sync" else log.names_synced_to < 0
     run_threads(harness)
     assert not roll_needs_sync(log)
+
+
+def test_flush_that_begins_during_a_truncation_does_not_count_it_as_durable_without_a_sync(monkeypatch):
+    harness = new_harness()
+    log = log_after(harness, "new")
+    log.roll()
+    fill(log, clock=harness.clock)
+    log.flush()
+    flusher = threading.Thread(target=log.flush)
+    has_begun, may_finish = threading.Event(), threading.Event()
+    check, synced = harness.disk.check, []
+
+    def pause_flush(operation, path):
+        if operation == "sync":
+            synced.append(path)
+        if operation == "sync_directory" and threading.current_thread() is flusher:
+            has_begun.set()
+            may_finish.wait()
+        return check(operation, path)
+
+    def begin_flush(_):
+        flusher.start()
+        has_begun.wait()
+
+    harness.disk.check = pause_flush
+    monkeypatch.setattr(extent, "on_truncated", begin_flush)  # This is one of the truncation's last steps.
+    log.truncate_to(1)
+    may_finish.set()
+    flusher.join()
+    assert log.has_unsynced_truncation or log.active.data.path in synced
+
+
+def test_early_extent_checkpoint_accepts_later_retention_by_apache_kafka():
+    harness = new_harness()
+    log = log_after(harness, "new")
+    run_threads(harness)
+    path = f"{log.directory}/{extent.FILE_NAME}"
+    early = harness.disk.read_file(path)
+    log.roll()
+    fill(log, clock=harness.clock)
+    harness.manager.close()
+    # Kafka deletes the first segment and updates its epoch file, but ignores the extent checkpoint.
+    harness.disk.remove(log.segments[0].data.path)
+    harness.disk.write_file_atomically(f"{log.directory}/leader-epoch-checkpoint", b"0\n1\n1 3\n")
+    harness.disk.write_file_atomically(path, early)
+    assert all_offsets(harness.open().create("t", 0, ID_A)) == [3, 4, 5]
 
 
 def test_empty_and_prepared_logs_cause_no_work_even_after_a_restart():

@@ -65,8 +65,8 @@ def truncate_to(log: Log, offset: int, cause: StrayCause | None) -> bool:
             log.log_end_offset = log.active.truncate_to(offset)
             if log.log_end_offset > offset:
                 raise BadBatch(log.active.size, f"the last batch below offset {offset} has a corrupt base offset")
+            flush.mark_truncated(log)
             _finish_truncation(log)
-            flush.mark_truncated(log)  # In the new generation, so that a sync that began earlier cannot clear the mark.
     except (OSError, BadBatch) as error:
         failure = error if isinstance(error, OSError) else OSError(str(error))
         log.log_dir.fail(failure, f"truncating {log.topic_partition}")
