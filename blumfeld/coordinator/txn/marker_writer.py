@@ -106,9 +106,10 @@ class MarkerWriter:
         replies = [first]
         errors: dict[TopicPartition, ErrorCode] = {}
         try:
-            while remaining:
+            while remaining and not self._replicas.is_stopped:  # This task can outlive its request.
                 replies.append(self._write_part(markers, remaining))
                 await yield_to_loop()
+            errors.update(dict.fromkeys(remaining, ErrorCode.NOT_LEADER_OR_FOLLOWER))
             for reply in replies:
                 errors.update(await maybe_await(reply))
         finally:
