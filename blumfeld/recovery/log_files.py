@@ -20,7 +20,7 @@ from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.protocol.records import ControlType, Record, control_type_of, read_records
 from blumfeld.storage import formats
 from blumfeld.storage.directories import checkpoint
-from blumfeld.storage.log import leader_epoch_cache
+from blumfeld.storage.log import extent, leader_epoch_cache
 from blumfeld.storage.log.leader_epoch_cache import MalformedCheckpoint
 from blumfeld.storage.producer_state import snapshots
 from blumfeld.storage.producer_state.snapshots import CorruptSnapshot
@@ -46,6 +46,7 @@ _SMALL_FILES = {
     ".txnindex",
     ".snapshot",
     leader_epoch_cache.FILE_NAME,
+    extent.FILE_NAME,
     *_CHECKPOINTS,
     checkpoint.PARTITION_METADATA,
     checkpoint.CLEAN_SHUTDOWN,

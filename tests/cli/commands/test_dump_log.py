@@ -18,6 +18,7 @@ from blumfeld.protocol.messages.metadata_log import TopicRecord, encode_metadata
 from blumfeld.protocol.messages.offsets_log import OffsetCommitKey, OffsetCommitValue
 from blumfeld.protocol.records import ControlType, Header, Record, build_batch, control_batch
 from blumfeld.storage.directories import checkpoint
+from blumfeld.storage.log import extent
 from blumfeld.storage.producer_state.snapshots import decode, encode
 from tests.storage.builders import batch
 from tests.storage.history import History
@@ -114,6 +115,14 @@ def test_indexes_snapshots_and_epoch_checkpoint_are_printed(log: Path) -> None:
         producer.as_tuple() for producer in decode(snapshot.read_bytes())
     ]
     assert dump_lines(log / "leader-epoch-checkpoint")[1:] == ["epoch 1  start offset 0"]
+
+
+@pytest.mark.parametrize("options", [[], ["--verify"]])
+@pytest.mark.parametrize("start_offset", [0, 1])
+def test_pattern_may_match_every_file_of_a_partition(log: Path, start_offset: int, options: list[str]) -> None:
+    (log / extent.FILE_NAME).write_bytes(extent.encode(extent.Extent(start_offset, 0, 0, ())))
+    result = dump_log(*options, *log.iterdir())
+    assert result.exit_code == 0, result.output
 
 
 def test_checkpoint_and_metadata_files_are_printed(tmp_path: Path) -> None:
