@@ -1,4 +1,4 @@
-"""The `quorum` fixture of the Raft tests."""
+"""The fixtures of the Raft tests."""
 
 from __future__ import annotations
 
@@ -10,3 +10,9 @@ from tests.cluster.raft.quorum import Quorum
 @pytest.fixture
 def quorum() -> Quorum:
     return Quorum()
+
+
+@pytest.fixture(params=[3, 5])
+def size(request: pytest.FixtureRequest) -> int:
+    """The number of voters. Three are not enough, because the leader and any one follower are already a majority."""
+    return request.param

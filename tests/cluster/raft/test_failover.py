@@ -17,11 +17,11 @@ from blumfeld.protocol.errors import ErrorCode
 from tests.cluster.raft.quorum import Quorum, endpoint_of, key_of
 
 
-def test_killed_leader_is_replaced_quickly(quorum: Quorum) -> None:
-    leader, *_ = quorum.of(3).with_leader(1)
+def test_killed_leader_is_replaced_quickly(quorum: Quorum, size: int) -> None:
+    leader, *_ = quorum.of(size).with_leader(1)
     quorum.kill(leader)
     quorum.settle(quorum.options.unreachable_timeout_ms + 50)
-    assert quorum.alive[0].is_a(Leader) or quorum.alive[1].is_a(Leader)
+    assert any(node.is_a(Leader) for node in quorum.alive)
 
 
 def test_silent_leader_is_followed_until_the_fetch_timeout(quorum: Quorum) -> None:
@@ -58,8 +58,8 @@ def test_repeated_unreachable_events_do_not_extend_the_deadline(quorum: Quorum) 
     assert follower.as_a(Follower).fetch_deadline == deadline
 
 
-def test_a_leader_that_comes_back_in_time_keeps_leading(quorum: Quorum) -> None:
-    leader, follower, _ = quorum.of(3).with_leader(1)
+def test_a_leader_that_comes_back_in_time_keeps_leading(quorum: Quorum, size: int) -> None:
+    leader, follower, *_ = quorum.of(size).with_leader(1)
     follower.step(PeerUnreachable(leader.id))
     leader.append("a")
     quorum.deliver()
@@ -69,8 +69,8 @@ def test_a_leader_that_comes_back_in_time_keeps_leading(quorum: Quorum) -> None:
     assert leader.core.epoch == 1
 
 
-def test_event_loop_stall_does_not_count_towards_timeouts(quorum: Quorum) -> None:
-    leader, follower, _ = quorum.of(3).with_leader(1)
+def test_event_loop_stall_does_not_count_towards_timeouts(quorum: Quorum, size: int) -> None:
+    leader, follower, *_ = quorum.of(size).with_leader(1)
     quorum.now += 5_000
     follower.step(LoopStalled(5_000))
     assert follower.is_a(Follower)
@@ -78,8 +78,8 @@ def test_event_loop_stall_does_not_count_towards_timeouts(quorum: Quorum) -> Non
     assert leader.is_a(Leader)
 
 
-def test_without_a_majority_of_fetches_the_leader_resigns(quorum: Quorum) -> None:
-    leader, follower, other = quorum.of(3).with_leader(1)
+def test_without_a_majority_of_fetches_the_leader_resigns(quorum: Quorum, size: int) -> None:
+    leader, *followers = quorum.of(size).with_leader(1)
     quorum.in_flight_messages.clear()
     quorum.now += quorum.options.check_quorum_timeout_ms - 1
     leader.tick()
@@ -88,7 +88,7 @@ def test_without_a_majority_of_fetches_the_leader_resigns(quorum: Quorum) -> Non
     leader.clear_history().tick()
     assert leader.is_a(Resigned)
     assert leader.leaders[-1] == LeaderAndEpoch(None, 1)
-    leader.assert_sent(EndQuorumEpochRequest, epoch=1, leader_id=1, preferred=(follower.key, other.key))
+    leader.assert_sent(EndQuorumEpochRequest, epoch=1, leader_id=1, preferred=tuple(node.key for node in followers))
 
 
 def test_one_of_two_followers_keeps_the_leader_in_office(quorum: Quorum) -> None:
@@ -144,8 +144,8 @@ def test_end_quorum_epoch_with_an_old_epoch_is_fenced(quorum: Quorum) -> None:
     assert response == EndQuorumEpochResponse(ErrorCode.FENCED_LEADER_EPOCH, 4, None)
 
 
-def test_resigned_leader_becomes_prospective_in_the_next_epoch(quorum: Quorum) -> None:
-    leader, *_ = quorum.of(3).with_leader(1)
+def test_resigned_leader_becomes_prospective_in_the_next_epoch(quorum: Quorum, size: int) -> None:
+    leader, *_ = quorum.of(size).with_leader(1)
     quorum.in_flight_messages.clear()
     leader.step(Resign(1))
     assert leader.is_a(Resigned)
@@ -201,8 +201,8 @@ def test_node_in_shutdown_rejects_fetches(quorum: Quorum) -> None:
     assert response.error == ErrorCode.BROKER_NOT_AVAILABLE
 
 
-def test_restarted_cluster_elects_a_leader_before_the_election_timeout(quorum: Quorum) -> None:
-    nodes = list(quorum.of(3).with_leader(1))
+def test_restarted_cluster_elects_a_leader_before_the_election_timeout(quorum: Quorum, size: int) -> None:
+    nodes = list(quorum.of(size).with_leader(1))
     for node in nodes:
         quorum.kill(node)
     for node in nodes:

@@ -112,8 +112,8 @@ def test_restarted_candidate_does_not_reuse_its_epoch(quorum: Quorum) -> None:
     assert one.core.epoch == 2
 
 
-def test_restarted_leader_becomes_unattached(quorum: Quorum) -> None:
-    leader, follower, other = quorum.of(3).with_leader(1)
+def test_restarted_leader_becomes_unattached(quorum: Quorum, size: int) -> None:
+    leader, follower, other, *_ = quorum.of(size).with_leader(1)
     leader.restart()
     assert leader.is_a(Unattached)
     assert not leader.receive(vote(1, 2)).granted
@@ -127,8 +127,9 @@ def test_restarted_leader_becomes_unattached(quorum: Quorum) -> None:
     assert other.id == 3
 
 
-def test_restarted_follower_keeps_following(quorum: Quorum) -> None:
-    _, follower, _ = quorum.of(3).with_leader(1)
+def test_restarted_follower_keeps_following(quorum: Quorum, size: int) -> None:
+    leader, *followers = quorum.of(size).with_leader(1)
+    follower = next(node for node in followers if node.persisted.voted == leader.key)  # not a defeated candidate
     follower.restart()
     assert follower.is_a(Follower)
     follower.assert_sent(FetchRequest, epoch=1, offset=3, last_epoch=1)
@@ -145,8 +146,8 @@ def test_votes_go_to_logs_that_are_up_to_date(quorum: Quorum, offset: int, last_
     assert response.epoch == 2
 
 
-def test_leader_rejects_votes_in_its_epoch_and_steps_down_for_a_higher_one(quorum: Quorum) -> None:
-    leader, *_ = quorum.of(3).with_leader(1)
+def test_leader_rejects_votes_in_its_epoch_and_steps_down_for_a_higher_one(quorum: Quorum, size: int) -> None:
+    leader, *_ = quorum.of(size).with_leader(1)
     assert not leader.receive(vote(1, 2, offset=9, last_epoch=0)).granted
     assert leader.is_a(Leader)
     assert leader.receive(vote(2, 2, offset=9, last_epoch=1)).granted
@@ -178,13 +179,13 @@ def test_vote_request_with_an_old_epoch_is_fenced(quorum: Quorum) -> None:
     assert (response.error, response.epoch) == (ErrorCode.FENCED_LEADER_EPOCH, 7)
 
 
-def test_split_vote_is_retried_after_a_random_backoff(quorum: Quorum) -> None:
-    one, two, three = quorum.of(3)
+def test_split_vote_is_retried_after_a_random_backoff(quorum: Quorum, size: int) -> None:
+    one, two, *_ = quorum.of(size)
     quorum.in_flight_messages.clear()
-    for node in (one, two, three):
+    for node in quorum:
         node.time_out()
     quorum.deliver()
-    for node in (one, two, three):
+    for node in quorum:
         assert node.is_a(Candidate)
         assert node.as_a(Candidate).lost
         assert (
@@ -237,8 +238,8 @@ def test_candidate_follows_the_winner_of_its_epoch(quorum: Quorum) -> None:
     assert three.id == 3
 
 
-def test_second_leader_in_one_epoch_is_rejected(quorum: Quorum) -> None:
-    leader, follower, _ = quorum.of(3).with_leader(1)
+def test_second_leader_in_one_epoch_is_rejected(quorum: Quorum, size: int) -> None:
+    leader, follower, *_ = quorum.of(size).with_leader(1)
     assert follower.receive(BeginQuorumEpochRequest(1, 3, (endpoint_of(3),))).error == ErrorCode.INVALID_REQUEST
     assert leader.receive(BeginQuorumEpochRequest(1, 3, (endpoint_of(3),))).error == ErrorCode.INVALID_REQUEST
     assert leader.is_a(Leader)
@@ -253,8 +254,8 @@ def test_voter_without_pre_vote_support_triggers_a_standard_vote(quorum: Quorum)
     assert one.is_a(Candidate)
 
 
-def test_leader_resends_begin_quorum_epoch_until_a_voter_fetches(quorum: Quorum) -> None:
-    leader, follower, other = quorum.of(3).with_leader(1)
+def test_leader_resends_begin_quorum_epoch_until_a_voter_fetches(quorum: Quorum, size: int) -> None:
+    leader, follower, *_, other = quorum.of(size).with_leader(1)
     quorum.lose(leader)
     quorum.lose(other)
     quorum.advance(quorum.options.begin_quorum_epoch_timeout_ms)
@@ -262,8 +263,8 @@ def test_leader_resends_begin_quorum_epoch_until_a_voter_fetches(quorum: Quorum)
     assert follower.id == 2
 
 
-def test_observer_never_starts_an_election(quorum: Quorum) -> None:
-    *_, observer = quorum.of(3, observers=1).with_leader(1)
+def test_observer_never_starts_an_election(quorum: Quorum, size: int) -> None:
+    *_, observer = quorum.of(size, observers=1).with_leader(1)
     quorum.in_flight_messages.clear()
     quorum.advance(60_000)
     assert not observer.is_a(Prospective, Candidate)
@@ -281,8 +282,8 @@ def test_voter_with_a_new_directory_id_becomes_an_observer(quorum: Quorum) -> No
     assert other.key in leader.as_a(Leader).observers
 
 
-def test_resigned_leader_is_not_reported_as_leader(quorum: Quorum) -> None:
-    leader, follower, _ = quorum.of(3).with_leader(1)
+def test_resigned_leader_is_not_reported_as_leader(quorum: Quorum, size: int) -> None:
+    leader, follower, *_ = quorum.of(size).with_leader(1)
     quorum.in_flight_messages.clear()
     leader.time_out()
     assert leader.is_a(Resigned)

@@ -17,12 +17,12 @@ def fetch(replica: ReplicaKey, epoch: int, offset: int, last_epoch: int, **field
     return FetchRequest(epoch, replica, offset, last_epoch, fields.pop("max_wait_ms", 500), 1 << 20, **fields)
 
 
-def test_appended_records_commit_on_every_voter(quorum: Quorum) -> None:
-    leader, follower, other = quorum.of(3).with_leader(1)
+def test_appended_records_commit_on_every_voter(quorum: Quorum, size: int) -> None:
+    leader, *_ = quorum.of(size).with_leader(1)
     leader.append("a", "b")
     leader.append("c")
     quorum.deliver()
-    for node in (leader, follower, other):
+    for node in quorum:
         assert node.values == ["a", "b", "c"]
         assert node.committed == ["a", "b", "c"]
 
@@ -71,8 +71,8 @@ def test_the_leader_counts_its_own_log_only_when_it_is_on_disk(quorum: Quorum) -
     assert other.committed == []
 
 
-def test_followers_can_commit_a_record_before_the_leader_flushes(quorum: Quorum) -> None:
-    leader, *_ = quorum.of(3).with_leader(1)
+def test_followers_can_commit_a_record_before_the_leader_flushes(quorum: Quorum, size: int) -> None:
+    leader, *_ = quorum.of(size).with_leader(1)
     leader.holds_flushes = True
     leader.append("a")
     quorum.deliver()
@@ -144,8 +144,8 @@ def test_leader_reports_no_high_watermark_until_it_commits_in_its_epoch(quorum: 
     assert follower.id == 2
 
 
-def test_diverging_log_is_truncated_at_the_divergence(quorum: Quorum) -> None:
-    leader, follower, other = quorum.of(3).with_leader(1)
+def test_diverging_log_is_truncated_at_the_divergence(quorum: Quorum, size: int) -> None:
+    leader, follower, other, *_ = quorum.of(size).with_leader(1)
     leader.append("a")
     quorum.deliver()
     leader.append("lost 1")
@@ -283,12 +283,12 @@ def test_leader_tracks_at_most_1000_observers(quorum: Quorum) -> None:
     assert list(leader.as_a(Leader).observers) == [ReplicaKey(7)]
 
 
-def test_high_watermark_never_decreases(quorum: Quorum) -> None:
-    leader, follower, other = quorum.of(3).with_leader(1)
+def test_high_watermark_never_decreases(quorum: Quorum, size: int) -> None:
+    leader, *followers = quorum.of(size).with_leader(1)
     leader.append("a")
     quorum.deliver()
     leader.clear_history()
-    for node in (follower, other):
+    for node in followers:
         leader.receive(fetch(node.key, 1, 3, 1, max_wait_ms=0))  # their disks were replaced by older copies
     assert leader.core.high_watermark == 4
     assert leader.effects_of(HighWatermark) == []
