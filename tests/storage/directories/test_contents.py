@@ -1,9 +1,10 @@
-"""The advice for a directory of another cluster depends on what the directory holds."""
+"""What a directory holds, and the advice that depends on it if the directory belongs to another cluster."""
 
 import pytest
 
 from blumfeld.config.kafka_config import load
 from blumfeld.env.environment import Env
+from blumfeld.storage.directories.contents import has_metadata_records
 from blumfeld.storage.errors import StorageError
 from blumfeld.storage.log_manager import LogManager
 
@@ -26,3 +27,11 @@ def test_emptying_is_advised_only_for_a_directory_without_partition_logs(log, da
     logs = LogManager(load(settings=["log.dirs=/data"]), env.disk, env.clock, env.entropy)
     with pytest.raises(StorageError, match=f"{ending}$"):
         logs.open("shop", 1)
+
+
+def test_metadata_is_present_after_retention_has_removed_its_first_segment():
+    disk, directory = Env.in_memory().disk, "/data/__cluster_metadata-0"
+    disk.make_directories(directory)
+    for name in f"{900:020}.log", f"{900:020}-{1:010}.checkpoint", "leader-epoch-checkpoint", "quorum-state":
+        disk.write_file_atomically(f"{directory}/{name}", b"x")
+    assert has_metadata_records(disk, "/data")

@@ -52,6 +52,15 @@ def test_noted_aborted(kafka, topic):
     write(kafka, topic, "coffee").commit_transaction()
     kafka.assert_produced(topic, "tea", times=1)
 
+def test_noted_aborted_before_a_commit_of_the_same_producer(kafka, topic):
+    producer = write(kafka, topic)
+    producer.abort_transaction()
+    producer.begin_transaction()
+    producer.produce(topic, "coffee", partition=0)
+    producer.commit_transaction()
+    kafka.assert_produced(topic, "coffee", read_committed=True)
+    kafka.assert_produced(topic, "tea")
+
 def test_noted_open(kafka, topic):
     producers = [write(kafka, topic, partition=each) for each in (0, 1)]
     asyncio.run(kafka.aio.assert_produced(topic, times=2, decode=True))
