@@ -11,6 +11,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import replace
+from enum import Enum, auto
 from functools import cache, partial
 from typing import TYPE_CHECKING
 
@@ -28,6 +29,29 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld")
 
 
+class _Case(Enum):
+    """The row that applies to a key or value in the table "Schema IDs in seeds" of docs/reference/command-rules.md."""
+
+    COPIED_ID = auto()
+    """The seed's `_schemas` and the registry agree on the ID. The bytes are kept."""
+    SUBJECT_ID = auto()
+    """The ID belongs to the topic's subject. The bytes are kept."""
+    FOREIGN_BYTES = auto()
+    """The ID may mean another schema, but the seed cannot encode the data. The bytes are kept, with a warning."""
+    FOREIGN_TEXT = auto()
+    """The last two rows. The data is encoded as text with a warning, and the seed is refused if that fails."""
+    INTEGER = auto()
+    """No row applies, because the data only looks encoded, as many 64-bit integers do. The bytes are kept."""
+
+
+_FOREIGN = (_Case.FOREIGN_BYTES, _Case.FOREIGN_TEXT)
+
+
+def _subject_ids(client: RegistryClient, subject: str) -> set[int | str | None]:
+    """Return the IDs and GUIDs of all versions of a subject."""
+    return {name for version in client.all_versions(subject) for name in (version.id, version.guid)}
+
+
 class SeedEncoder:
     """The encoder of one seed's records. The registry must already have the seed's schemas."""
 
@@ -38,6 +62,7 @@ class SeedEncoder:
         self._subjects = {schema.subject for schema in seed.schemas}
         self._copied = replay_schemas(seed.schemas_topic.records) if seed.schemas_topic else {}
         self._served_text = cache(partial(served_text, client))
+        self._subject_ids = cache(partial(_subject_ids, client))
 
     def encode(self, topics: Sequence[SeedTopic]) -> list[SeedTopic]:
         """Encode a topic's keys if the seed has the subject `TOPIC-key`, and its values if it has `TOPIC-value`.
@@ -55,12 +80,10 @@ class SeedEncoder:
     def _encode_topic(self, topic: SeedTopic) -> SeedTopic:
         for part in PARTS:
             subject = f"{topic.name}-{part}"
-            uses = list(schema_uses(topic.records, [part]))
-            if self._checks_only_copied:
-                uses = [use for use in uses if use.schema_id in self._copied]
-            foreign = self._foreign_ids(subject, uses) if uses else {}
+            cases = self._cases(topic, part)
+            kept = {use.position for use, case in cases.items() if case is not _Case.FOREIGN_TEXT}
+            foreign = {use.position: use.schema_id for use, case in cases.items() if case in _FOREIGN}
             if subject in self._subjects:
-                kept = {use.position for use in uses} - foreign.keys()
                 self._check_decodable(topic, part, sorted(kept))
                 topic = replace(topic, records=self._encode_part(topic, part, kept, foreign))
             if foreign:
@@ -71,21 +94,29 @@ class SeedEncoder:
                 )
         return topic
 
-    def _foreign_ids(self, subject: str, uses: Sequence[SchemaUse]) -> dict[int, int | str]:
-        """Return the schema IDs that may have another meaning in this registry, by the index of their record."""
-        is_all_copied = all(use.schema_id in self._copied for use in uses)
-        versions = [] if is_all_copied else self._client.all_versions(subject)
-        own = {name for version in versions for name in (version.id, version.guid)}
-        may_be_integers = not is_all_copied and not own and all(use.may_be_integer for use in uses)
-        if may_be_integers and self._served_text(uses[0].schema_id) is None:
-            return {}
+    def _cases(self, topic: SeedTopic, part: str) -> dict[SchemaUse, _Case]:
+        """Return the case of each key or value with a schema ID, except for those that `clone` has reported."""
+        uses = list(schema_uses(topic.records, [part]))
+        if self._checks_only_copied:
+            uses = [use for use in uses if use.schema_id in self._copied]
+        are_integers = (
+            any(use.schema_id not in self._copied for use in uses)
+            and not self._subject_ids(f"{topic.name}-{part}")
+            and all(use.may_be_integer for use in uses)
+            and self._served_text(uses[0].schema_id) is None
+        )
+        return {use: _Case.INTEGER if are_integers else self._case(topic, part, use) for use in uses}
 
-        def is_valid(schema_id: int | str) -> bool:
-            if copied := self._copied.get(schema_id):
-                return self._served_text(schema_id, copied.subject) == copied.content.text
-            return schema_id in own
-
-        return {use.position: use.schema_id for use in uses if not is_valid(use.schema_id)}
+    def _case(self, topic: SeedTopic, part: str, use: SchemaUse) -> _Case:
+        """Return the first row that applies to a key or value with a schema ID."""
+        subject, copied = f"{topic.name}-{part}", self._copied.get(use.schema_id)
+        if copied and self._served_text(use.schema_id, copied.subject) == copied.content.text:
+            return _Case.COPIED_ID
+        if not copied and use.schema_id in self._subject_ids(subject):
+            return _Case.SUBJECT_ID
+        if (use.position, part) in topic.binary_parts or subject not in self._subjects:
+            return _Case.FOREIGN_BYTES
+        return _Case.FOREIGN_TEXT
 
     def _check_decodable(self, topic: SeedTopic, part: str, indexes: Sequence[int]) -> None:
         """Warn if kept data does not match its schema. Base64 is exempt, since it can be broken on purpose."""
