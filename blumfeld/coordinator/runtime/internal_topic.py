@@ -54,7 +54,20 @@ def replication_of(config: Config, cluster: ClusterImage, prefix: str) -> Replic
     """Return the replication factor and related configs with which to create an internal topic.
 
     A replication factor that the user has configured is used unchanged. Otherwise the factor depends on the number of
-    registered brokers, and the controller increases it as more brokers join.
+    registered brokers, and the controller increases it as more brokers join. Such a topic is expanding until it has
+    three replicas.
+
+    The first row that applies chooses `min.insync.replicas`. "Later" is the value that the controller sets when an
+    expanding topic has three replicas. The size is unknown if the factor is a default that assumes a single broker.
+
+    | `PREFIX.min.isr` | Topic                    | At creation                             | Later         |
+    |------------------|--------------------------|-----------------------------------------|---------------|
+    | Does not exist   | Expanding, size unknown  | Not set                                 | The cluster's |
+    | Does not exist   | Any other                | Not set                                 |               |
+    | Set by the user  | Any                      | That value, at most the eventual factor |               |
+    | A default        | Three or more replicas   | 2                                       |               |
+    | A default        | Expanding, size unknown  | 1                                       | 2             |
+    | A default        | Any other                | That value, at most the factor          | At least 2    |
 
     Args:
         config: The broker's configuration.
@@ -62,21 +75,33 @@ def replication_of(config: Config, cluster: ClusterImage, prefix: str) -> Replic
         prefix: The prefix of the topic's broker properties, such as `transaction.state.log`.
     """
     factor_name, min_isr_name = f"{prefix}.replication.factor", f"{prefix}.min.isr"
-    factor, expands, is_size_known = config.int(factor_name), False, True
+    factor, is_expanding, is_size_unknown = config.int(factor_name), False, False
     if is_defaulted(config, factor_name):
         minimum = factor if config.is_given(factor_name) else 1
         factor = factor_for(cluster, minimum)
-        expands, is_size_known = factor < FULL_FACTOR, minimum > 1
-    configs = {TARGET_FACTOR: str(FULL_FACTOR)} if expands else {}
-    if min_isr_name not in config:
-        if expands and not is_size_known:
+        is_expanding = factor < FULL_FACTOR
+        is_size_unknown = is_expanding and minimum == 1
+    configs = {TARGET_FACTOR: str(FULL_FACTOR)} if is_expanding else {}
+
+    uses_cluster_min_isr = min_isr_name not in config
+    if uses_cluster_min_isr:
+        if is_size_unknown:
             configs[TARGET_MIN_ISR] = CLUSTER_DEFAULT
-    elif not is_defaulted(config, min_isr_name):
-        configs[MIN_ISR] = str(min(config.int(min_isr_name), FULL_FACTOR if expands else factor))
+        return Replication(factor, configs)
+
+    min_isr = config.int(min_isr_name)
+    is_set_by_user = not is_defaulted(config, min_isr_name)
+    if is_set_by_user:
+        eventual_factor = FULL_FACTOR if is_expanding else factor
+        configs[MIN_ISR] = str(min(min_isr, eventual_factor))
+    elif factor >= FULL_FACTOR:
+        configs[MIN_ISR] = str(FULL_MIN_ISR)
+    elif is_size_unknown:
+        configs[MIN_ISR] = "1"
+        configs[TARGET_MIN_ISR] = str(FULL_MIN_ISR)
     else:
-        min_isr = FULL_MIN_ISR if factor >= FULL_FACTOR else config.int(min_isr_name) if is_size_known else 1
         configs[MIN_ISR] = str(min(min_isr, factor))
-        if expands and min_isr < FULL_MIN_ISR:
+        if is_expanding and min_isr < FULL_MIN_ISR:
             configs[TARGET_MIN_ISR] = str(FULL_MIN_ISR)
     return Replication(factor, configs)
 
