@@ -253,3 +253,9 @@ def test_an_invalid_batch_is_an_interrupted_write_only_if_a_part_is_unwritten(ba
     for position, replacement in overwritten.items():
         data[position : position + len(replacement)] = replacement
     assert is_interrupted_write(bytes(data), position=0, offset=1) == is_interrupted
+
+
+@pytest.mark.parametrize(("zeros", "is_interrupted"), [(15, False), (16, True)])
+def test_a_last_batch_of_full_length_is_an_interrupted_write_if_it_ends_in_many_zeros(zeros, is_interrupted):
+    batch = bytes(data_batch(BatchInfo(1, 1, 1), [b"x" * 100], timestamp_ms=1))
+    assert is_interrupted_write(batch[:-zeros] + bytes(zeros), position=0, offset=1) == is_interrupted

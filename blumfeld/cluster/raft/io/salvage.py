@@ -36,6 +36,13 @@ _POLYNOMIAL = 0x82F63B78
 _MAX_BATCH_BYTES = 16 << 20
 _SECTOR_BYTES = 512
 _MAX_UNFLUSHED_MS = 5_000
+_UNWRITTEN_TAIL_BYTES = 16
+"""The number of zeros at the end of a file from which its last write counts as unfinished.
+
+After a power cut, a file can have its new size but zeros in place of its last bytes. A finished batch also ends in a
+few zeros, such as its last record's counts of tagged fields and headers, so a shorter run is no evidence. The exact
+number is a heuristic.
+"""
 
 
 @dataclass(slots=True)
@@ -141,8 +148,10 @@ def is_interrupted_write(contents: bytes, position: int, offset: int) -> bool:
             later.append(following[1])
             following = _next_valid_batch(data, following[0] + following[1].length - 1)
         return not any(b.is_control or b.max_timestamp - later[0].max_timestamp > _MAX_UNFLUSHED_MS for b in later)
-    is_complete = _integer(data, position, 8) == offset > 0 and _fits(data, position, _length(data, position))
-    return following is None and not (is_complete and any(data[-HEADER_SIZE // 4 :]))
+    has_full_length = _integer(data, position, 8) == offset > 0 and _fits(data, position, _length(data, position))
+    has_unwritten_tail = not any(data[-_UNWRITTEN_TAIL_BYTES:])
+    is_last_batch = following is None
+    return is_last_batch and (not has_full_length or has_unwritten_tail)
 
 
 def _has_unwritten_sector(data: memoryview, position: int, offset: int) -> bool:
