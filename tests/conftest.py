@@ -12,6 +12,7 @@ from bench.bytecode import keep_bytecode
 from tests.interop import java
 
 pytest_plugins = [
+    "tests.helpers.virtual_time",
     "tests.plugins.tiers",
     "tests.plugins.quick_functions",
     "tests.plugins.hypothesis_seeds",
