@@ -188,7 +188,10 @@ class RealFile:
         self._has_nowait = False
 
     def send_to(self, socket: int, position: int, size: int) -> int:
-        sent: int = _sendfile(socket, self._fd, position, size)
+        try:
+            sent: int = _sendfile(socket, self._fd, position, size)
+        except OSError as error:
+            raise _with_path(error, self.path) from None
         return sent
 
     def truncate(self, size: int) -> None:

@@ -17,6 +17,7 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
+import errno
 import logging
 from collections import deque
 from collections.abc import Callable, Iterable
@@ -40,6 +41,8 @@ Each connection may always send at least `MIN_SHARE_BYTES`.
 MIN_SHARE_BYTES = 64 << 10
 CHUNK_BYTES = 256 << 10
 """The chunk size for file data that must pass through the transport."""
+_UNREACHABLE = (errno.ENOTCONN, errno.ETIMEDOUT, errno.EHOSTDOWN, errno.EHOSTUNREACH, errno.ENETDOWN, errno.ENETUNREACH)
+"""The errors of a lost connection that are not a `ConnectionError`."""
 
 
 class FileSender:
@@ -117,7 +120,13 @@ class FileSender:
         except SliceLost as error:
             self._abort(error)
             return
-        except OSError:  # the client has disconnected
+        except OSError as error:
+            if not isinstance(error, ConnectionError) and error.errno not in _UNREACHABLE:
+                _logger.warning(
+                    "Closing a connection because records could not be sent: %s. "
+                    "Check that the log directory is readable, and that its file system supports sendfile",
+                    error,
+                )
             self.close()
             self._transport.abort()
             return

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import socket
 import struct
 from collections.abc import AsyncIterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -199,3 +201,16 @@ async def test_many_concurrent_large_fetches_all_complete(scene: NodeHarness) ->
     responses = [records(frame) for frame in await asyncio.gather(*(scene.receive(peer) for peer in peers))]
     assert responses == [[scene.stored(0, 80), scene.stored(1, 80)]] * 20
     await until(lambda: not file_sender.FileSender.active_count)
+
+
+@pytest.mark.parametrize("scene", ["from files"], indirect=True)
+async def test_a_failed_sendfile_is_logged_unless_the_connection_is_lost(scene, monkeypatch, caplog, tmp_path) -> None:
+    file_errors = [errno.EINVAL, errno.ENOSYS, errno.EIO]
+    for code in [*file_errors, errno.EPIPE, errno.ECONNRESET, errno.ENOTCONN, errno.ETIMEDOUT, errno.EHOSTUNREACH]:
+        caplog.clear()
+        monkeypatch.setattr("blumfeld.env.real_file._sendfile", Mock(side_effect=OSError(code, "the cause")))
+        peer = await scene.connect()
+        await scene.send(peer, fetch(), FETCH_VERSION, 1)
+        assert len(await scene.read(peer, MIB)) < MIB, "the connection stayed open"
+        is_logged = f"the cause: '{tmp_path}/t-0/" in caplog.text
+        assert is_logged == (code in file_errors), errno.errorcode[code]
