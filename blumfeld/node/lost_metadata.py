@@ -45,7 +45,9 @@ async def check_metadata_present(plan: Plan, node_id: int, config: Config, liste
         return
     raise StartError(
         f"Node {node_id} cannot start: it is the only controller and has partition logs in {log_dir}, but no metadata "
-        f"in {metadata_directory(config)}. Nothing was changed. {_advise(disk, config, root)}"
+        f"in {metadata_directory(config)}. Nothing was changed. {_advise(disk, config, root)}. "
+        "To discard all topics and start a new cluster instead, empty all log directories "
+        f"(on this node: {', '.join(config.log_dirs)})"
     )
 
 

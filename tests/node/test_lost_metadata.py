@@ -101,6 +101,12 @@ async def test_only_a_sole_controller_with_logs_needs_its_metadata(outcome, file
     assert expected in await outcome(files, settings)
 
 
+@pytest.mark.parametrize("case", ["a lost metadata.log.dir", "reordered directories", "a new metadata.log.dir"])
+async def test_a_refusal_says_how_to_start_an_empty_cluster(outcome, case):
+    files, settings, _ = CASES[case]
+    assert "empty all log directories (on this node: /a, /b, /c)" in await outcome(files, settings)
+
+
 @pytest.mark.parametrize(("voters", "expected"), [(OWN_VOTER, RECOVER), (f"{OWN_VOTER},{OTHER_VOTER}", STARTS)])
 async def test_the_formatted_voters_decide_after_a_start_script_has_formatted_the_disk(outcome, voters, expected):
     assert expected in await outcome(FORMATTED, [JOINS], voters=voters)
