@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import socket
+import sys
 from collections.abc import AsyncIterator, Iterator
 from typing import TYPE_CHECKING
 
@@ -91,6 +92,8 @@ async def browser(
 @pytest.fixture
 def refusing_address() -> Iterator[str]:
     """A loopback address that refuses connections, because its socket is bound but does not listen."""
+    if sys.platform != "linux":
+        pytest.skip("macOS drops connections to a port that is bound but does not listen")
     with socket.socket() as reserved:
         reserved.bind(("127.0.0.1", 0))
         yield f"127.0.0.1:{reserved.getsockname()[1]}"

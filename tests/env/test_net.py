@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import sys
 from itertools import pairwise
 from unittest.mock import AsyncMock, Mock
 
@@ -82,6 +83,7 @@ async def test_connection_refused_on_all_addresses_raises_connection_refused() -
         await network.connect("localhost", listener.port, Recorder, timeout=5)
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="on macOS, listen(0) selects the largest backlog")
 async def test_connect_to_an_unresponsive_peer_times_out() -> None:
     full = socket.socket()
     full.bind(("127.0.0.1", 0))
@@ -159,6 +161,7 @@ def test_listener_accepts_several_connections_per_loop_iteration() -> None:
     assert max(after - before for before, after in pairwise(uvloop.run(accepted_by_turn()))) == SERVERS_PER_SOCKET
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="macOS rounds up the receive buffer of a loopback connection")
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
 def test_listener_sets_the_receive_buffer_of_accepted_sockets(loop: str) -> None:
     async def kept(receive_buffer: int) -> int:

@@ -16,6 +16,9 @@ from tests.schemas.registry_fixture import registry_fixture  # noqa: F401
 from tests.schemas.samples import ORDERS, SAMPLES
 
 pytestmark = pytest.mark.slow
+needs_refusal = pytest.mark.skipif(
+    sys.platform != "linux", reason="macOS drops connections to a port that is bound but does not listen"
+)
 
 FIRST, SECOND = (json.dumps(order, ensure_ascii=False) for order in ORDERS)
 
@@ -84,6 +87,7 @@ def test_an_object_is_sent_as_json_to_a_topic_without_a_subject(shell: Shell, ka
     assert [(record.key, record.value) for record in kafka.consume(topic)] == [(b"[4]", value.encode())]
 
 
+@needs_refusal
 def test_an_unreachable_registry_is_an_error(shell: Shell, kafka: Kafka):
     topic = kafka.topic()
     kafka.produce(topic, b"\0\0\0\0\1x")
@@ -113,6 +117,7 @@ def test_the_shared_variable_changes_no_data(shell: Shell, kafka: Kafka, registr
         assert run(*consume, *output) == shell(*consume, *output)
 
 
+@needs_refusal
 @pytest.mark.parametrize("scheme", ["http", pytest.param("mock", marks=pytest.mark.full)])
 def test_an_unusable_shared_variable_fails_no_command(shell: Shell, kafka: Kafka, scheme: str):
     topic = kafka.topic()
