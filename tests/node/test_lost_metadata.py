@@ -1,8 +1,10 @@
 """Which nodes refuse to start without metadata, and the repair that the error advises."""
 
+import asyncio
 import re
 import shlex
 import shutil
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
@@ -16,6 +18,9 @@ from blumfeld.node.errors import StartError
 from blumfeld.node.formatting import METADATA_DIRECTORY, format_quorum, parse_initial_controllers
 from blumfeld.node.plan import Plan
 from blumfeld.node.ports import free_port
+from blumfeld.testing.simulation.cluster import DIRECTORY, SimulatedCluster
+from blumfeld.testing.simulation.universe import Universe
+from tests.helpers.simulated_kafka import SimulatedKafka
 from tests.launch.brokers import contents, failed_start_output, running
 
 SEGMENT = f"{METADATA_DIRECTORY}/{0:020}.log"
@@ -161,3 +166,29 @@ def test_one_repair_restores_a_node_whose_first_saved_directory_is_lost(tmp_path
     assert result.exit_code == 0, result.output
     with running(tmp_path, *data, "--port", "0") as broker:
         assert [record.value for record in broker.kafka.consume("orders")] == [remaining.name.encode()]
+
+
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_a_single_node_restarts_after_retention_has_removed_its_first_metadata_segment(is_killed):
+    short_retention = {
+        "metadata.log.max.record.bytes.between.snapshots": "100",
+        "metadata.log.segment.ms": "1000",
+        "metadata.max.retention.ms": "1000",
+    }
+    with closing(Universe(0)) as universe:
+        cluster = SimulatedCluster(universe, properties=short_retention)
+        node = cluster.nodes[1]
+        universe.run(cluster.start())
+        assert node.host.disk.exists(f"{DIRECTORY}/{SEGMENT}")
+        kafka = SimulatedKafka(universe, cluster.bootstrap_servers)
+        for topic in "orders", "invoices", "payments":
+            kafka.produce(kafka.topic(topic, partitions=1), "tea")
+            universe.run(asyncio.sleep(2))
+        assert not node.host.disk.exists(f"{DIRECTORY}/{SEGMENT}")
+
+        if is_killed:
+            node.kill()
+        else:
+            universe.run(node.stop())
+        universe.run(cluster.start())
+        assert [record.value for record in kafka.consume("orders")] == [b"tea"]
