@@ -18,14 +18,14 @@ BROKER_RESOURCE = 4
 
 
 def start_moves(broker, batches=0):
-    """Create t-0 and u-0 with `batches` batches of 10 kB each, and start to move them to /b and /c."""
+    """Create t-0 with `batches` batches of 10 kB and an empty u-0, and start to move them to /b and /c."""
     now_ms = broker.manager_harness.clock.time_ms()
     for name, topic_id, destination in zip("tu", (ID_A, ID_B), broker.logs.directories[1:], strict=True):
         topic, partition = broker.topic(topic_id)
         topic.name = name
         broker.commit(topic, partition)
         replica = broker.replicas.find(topic_id, 0)
-        for _ in range(batches):
+        for _ in range(batches if name == "t" else 0):
             replica.log.append_as_leader(bytes(sized_batch(10_000, timestamp=now_ms)), 0, now_ms=now_ms)
         broker.replicas.log_dir_mover.start_move(replica, destination)
 
@@ -63,21 +63,16 @@ def test_throttled_moves_copy_one_after_the_other_and_soon_notice_a_higher_rate(
         name = "replica.alter.log.dirs.io.max.bytes.per.second"
         broker.commit(ConfigRecord(resource_type=BROKER_RESOURCE, resource_name="1", name=name, value=str(bytes_per_s)))
 
-    def copied():
-        return {log.topic: log.log_end_offset for log in broker.logs.futures}
-
     async def move_two_partitions():
-        set_rate(50_000)  # The broker's clock stands still, so the moves get the bytes of one second in total.
+        set_rate(1)  # After the first chunk, this rate asks for a pause of hours.
         start_moves(broker, batches=20)
         await asyncio.sleep(5)
-        assert 0 < copied()["t"] < 20
-        assert copied()["u"] == 0
+        assert 0 < broker.logs.futures.get("t", 0).log_end_offset < 20
+        assert broker.reported == []  # u-0 has nothing to copy, but waits for its turn.
 
-        set_rate(1)  # This rate asks for a pause of many hours.
-        await asyncio.sleep(5)
         set_rate(1 << 30)
         await asyncio.sleep(2)
-        assert copied() == {"t": 20, "u": 20}
+        assert broker.reported == [directory.id for directory in broker.logs.directories[1:]]
         await broker.replicas.stop()
 
     with closing(Universe(0)) as universe:
