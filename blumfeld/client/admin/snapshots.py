@@ -19,11 +19,14 @@ N = TypeVar("N")
 """The type with which the caller identifies a node."""
 Step: TypeAlias = tuple[N, str, dict[str, Any]]
 Steps: TypeAlias = Generator[Step[N] | None, Any, None]
-_Attempt: TypeAlias = Callable[[list[int]], Generator[Step[N], Any, int | None]]
+_Attempt: TypeAlias = Generator[Step[N], Any, int | None]
 
 RETRY_S: Final = 0.2
 ELECTION_TIMEOUT_S: Final = 30.0
 """How long an operation is repeated after its first attempt has failed."""
+MAX_LINK_DELAY_S: Final = 1.5
+"""With this delay, a metadata fetch that waits 0.5 s for records reaches its default timeout of 2 s."""
+_NO_CONTROLLER: Final = "the cluster has no active controller: make sure that all brokers are running, then retry"
 
 
 class SnapshotError(ValueError):
@@ -34,13 +37,8 @@ def reset(nodes: Sequence[N]) -> Steps[N]:
     """Yield the control requests that remove all topics, groups, transactions and configs."""
     if len(nodes) == 1:
         yield nodes[0], "reset", {}
-        return
-
-    def attempt(_: list[int]) -> Generator[Step[N], Any, int | None]:
-        cleared = yield from _clear(nodes)
-        return None if cleared is None else cleared[1]
-
-    yield from _with_requests_paused(nodes, attempt)
+    else:
+        yield from _with_requests_paused(nodes, lambda: _call_active_controller(nodes, "state/clear", {}))
 
 
 def save(nodes: Sequence[N], name: str) -> Steps[N]:
@@ -49,17 +47,23 @@ def save(nodes: Sequence[N], name: str) -> Steps[N]:
         yield nodes[0], "snapshots/save", {"name": name}
         return
 
-    def attempt(offsets: list[int]) -> Generator[Step[N], Any, int]:
-        offset = max(offsets)  # a broker that has stalled may not know the newest topics yet
-        if offsets[0] < offset:
-            faults = yield nodes[0], "cluster-faults", {}
-            if any(fault["trouble"] == "cut" for fault in faults):  # the test keeps this broker behind
-                offset = offsets[0]
+    def attempt() -> _Attempt[N]:
+        offsets = [each.get("metadata_offset", -1) for each in (yield from _describe(nodes))]
+        offset = max(offsets)  # a node that has stalled may not have the newest topics yet
+        if offsets[0] < offset and is_cut_off((yield nodes[0], "cluster-faults", {})):
+            offset = offsets[0]
         for node in nodes:
-            offset = yield node, "snapshots/save", {"name": name, "offset": offset}
-        return -1
+            saved_offset = yield node, "snapshots/save", {"name": name, "offset": offset}
+            offset = max(offset, saved_offset)
+        return 0
 
     yield from _with_requests_paused(nodes, attempt)
+
+
+def is_cut_off(faults: Sequence[dict[str, Any]]) -> bool:
+    """Return whether a node's injected `cluster-faults` can keep it from fetching the metadata."""
+    delays_s = (fault["seconds"] for fault in faults if fault["trouble"] == "delay")
+    return any(fault["trouble"] == "cut" for fault in faults) or max(delays_s, default=0) >= MAX_LINK_DELAY_S
 
 
 def restore(nodes: Sequence[N], name: str) -> Steps[N]:
@@ -76,41 +80,40 @@ def restore(nodes: Sequence[N], name: str) -> Steps[N]:
         yield nodes[0], "snapshots/restore", {"name": name}
         return
 
-    def attempt(_: list[int]) -> Generator[Step[N], Any, int | None]:
-        if (cleared := (yield from _clear(nodes))) is None:
+    def attempt() -> _Attempt[N]:
+        cleared = yield from _call_active_controller(nodes, "state/clear", {})
+        if cleared is None:
             return None
-        controller, offset = cleared
         for node in nodes:
-            yield node, "snapshots/write-logs", {"name": name, "offset": offset}
-        published: int | None = yield controller, "snapshots/publish", {"name": name}
-        return published
+            yield node, "snapshots/write-logs", {"name": name, "offset": cleared}
+        return (yield from _call_active_controller(nodes, "snapshots/publish", {"name": name}))
 
     yield from _with_requests_paused(nodes, attempt)
 
 
-def _with_requests_paused(nodes: Sequence[N], attempt: _Attempt[N]) -> Steps[N]:
+def _with_requests_paused(nodes: Sequence[N], attempt: Callable[[], _Attempt[N]]) -> Steps[N]:
     """Yield the control requests that pause client traffic, then those of `attempt`, then those that resume traffic.
 
-    `attempt` receives each node's offset in the metadata log. It returns the offset that each broker must reach before
-    it resumes serving clients, or -1 for none. If it returns None, its effect is unknown, and it is repeated.
+    `attempt` returns the metadata offset that each broker must reach before it resumes serving clients. If it returns
+    None, its effect is unknown, and it is repeated. After a failure, the offset -1 discards an unfinished restore.
     """
     offset, deadline_s, held = None, None, 0
     try:
         while True:
-            offsets = []
             for number, node in enumerate(nodes, 1):  # on each attempt, because a hold expires
                 held = max(held, number)
-                reached = yield node, "state/hold", {}
-                offsets.append(-1 if reached is None else reached)  # brokers up to 0.13.0 return null
-            if (offset := (yield from attempt(offsets))) is not None:
+                yield node, "state/hold", {}
+            if (offset := (yield from attempt())) is not None:
                 return
+            if deadline_s is None and not _has_all_voters((yield from _describe(nodes))):
+                raise SnapshotError(_NO_CONTROLLER)
             now_s = yield None
             if deadline_s is None:
                 deadline_s = now_s + ELECTION_TIMEOUT_S
             if now_s >= deadline_s:
                 raise SnapshotError(
-                    f"the cluster has no active controller: none has committed the change for {ELECTION_TIMEOUT_S:g} "
-                    "s, so it may be incomplete. Make sure that all brokers are running and connected, then retry"
+                    f"{_NO_CONTROLLER}. The change was not confirmed within {ELECTION_TIMEOUT_S:g} s, and may be "
+                    "incomplete. Cut links between the brokers can also cause this"
                 )
     finally:
         yield from _release(nodes[:held], -1 if offset is None else offset)
@@ -125,9 +128,28 @@ def _release(nodes: Sequence[N], offset: int) -> Steps[N]:
             yield from _release(nodes[1:], offset)
 
 
-def _clear(nodes: Sequence[N]) -> Generator[Step[N], Any, tuple[N, int] | None]:
-    """Yield the requests that empty the cluster. Return the active controller and the change's offset, or None."""
+def _call_active_controller(nodes: Sequence[N], endpoint: str, arguments: dict[str, Any]) -> _Attempt[N]:
+    """Yield a request for each node until one commits the change. Return the change's offset, or None."""
     for node in nodes:
-        if (offset := (yield node, "state/clear", {})) is not None:
-            return node, offset
+        offset = yield node, endpoint, arguments
+        if offset is not None:
+            return int(offset)
     return None
+
+
+def _describe(nodes: Sequence[N]) -> Generator[Step[N], Any, list[dict[str, Any]]]:
+    """Yield a `node` request for each node, and return the responses.
+
+    Nodes up to 0.13.0 omit `metadata_offset` and `voters`.
+    """
+    descriptions = []
+    for node in nodes:
+        description = yield node, "node", {}
+        descriptions.append(description)
+    return descriptions
+
+
+def _has_all_voters(descriptions: Sequence[dict[str, Any]]) -> bool:
+    """Return whether the winner of any election is among these nodes. A command omits the nodes that have stopped."""
+    node_ids = {each["id"] for each in descriptions}
+    return any("voters" in each and node_ids.issuperset(each["voters"]) for each in descriptions)

@@ -2,7 +2,7 @@
 
 To save, call `state/hold`, `snapshots/save` and `state/release`. To restore, call `state/hold`, `state/clear`,
 `snapshots/write-logs` on every broker, `snapshots/publish` on the active controller, and `state/release`. If
-`snapshots/publish` returns null there, begin again.
+`snapshots/publish` returns null on every node, begin again.
 
 `snapshots/write-logs` writes the saved partition logs to the broker's log directories. `snapshots/publish` then
 recreates the topics in the metadata, and the brokers use those logs for them. The topics keep their IDs but get new
@@ -17,12 +17,16 @@ Invariants:
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from blumfeld.client.admin.snapshots import is_cut_off
 from blumfeld.cluster.controller.decision import Decision
 from blumfeld.concurrency.time_slicing import yield_to_loop
+from blumfeld.control.endpoints.cluster_faults import list_faults
 from blumfeld.control.endpoints.state import (
+    METADATA_WAIT_MS,
     RequestHold,
     clear,
     commit,
@@ -58,6 +62,8 @@ if TYPE_CHECKING:
     from blumfeld.storage.segment.files import DataFile
 
 MAX_SNAPSHOTS = 100
+MAX_RESTORE_ATTEMPTS = 5
+CONTROLLER_POLL_S = 0.02
 CHUNK_BATCHES = 100
 CHUNK_BYTES = 1 << 20
 _OFFSETS_AND_SHARES = frozenset({0, 1, *range(10, 16)})
@@ -113,13 +119,29 @@ async def save(node: Node, *, name: str, offset: int = -1) -> int:
     snapshots = node.component(_Snapshots)
     if name not in snapshots and len(snapshots) >= MAX_SNAPSHOTS:
         raise BadRequest(f"the limit of {MAX_SNAPSHOTS} snapshots is reached: delete one with POST /snapshots/delete")
-    await wait_for_offset(node, offset)
+    if node.broker is None:
+        await _wait_as_controller(node, offset)
+    else:
+        await wait_for_offset(node, offset)
     image, now_ms = node.member.image, node.member.env.clock.time_ms()
     views = [_LogView(log) for log in node.logs.logs() if log.topic_id in image.topics.by_id]
     logs = await node.member.worker_pool.do(lambda: {view.partition: view.read() for view in views})
     brokers = await node.member.worker_pool.do(lambda: _brokers_with_replicas(image))
     snapshots[name] = _Snapshot(now_ms, image, logs, brokers)
     return image.offset
+
+
+async def _wait_as_controller(node: Node, offset: int) -> None:
+    """Wait until a controller-only node has reached `offset`, because a restore may publish this node's metadata."""
+    member = node.member
+    deadline_s = member.env.clock.monotonic() + METADATA_WAIT_MS / 1000
+    while member.image.offset < offset and not is_cut_off(list_faults(node)):
+        if member.env.clock.monotonic() > deadline_s:
+            raise BadRequest(
+                f"timed out waiting for controller {member.node_id} to reach metadata offset {offset}: check its "
+                "connection to the active controller, then retry"
+            )
+        await asyncio.sleep(CONTROLLER_POLL_S)
 
 
 def _brokers_with_replicas(image: MetadataImage) -> list[int]:
@@ -201,8 +223,11 @@ async def restore(node: Node, *, name: str) -> None:
     async with node.component(RequestHold).lock:
         hold(node)
         try:
-            await write_logs(node, name=name, offset=require_commit(await clear(node)))
-            offset = require_commit(await publish(node, name=name))
+            for _ in range(MAX_RESTORE_ATTEMPTS):  # a request that began before the hold can still create a saved topic
+                await write_logs(node, name=name, offset=require_commit(await clear(node)))
+                if (published := await publish(node, name=name)) is not None:
+                    break
+            offset = require_commit(published)
         finally:
             await release(node, offset=offset)
 

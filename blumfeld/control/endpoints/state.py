@@ -71,10 +71,9 @@ class RequestHold:
             self._timer = None
 
 
-def hold(node: Node) -> int:
-    """Hold all client requests until `state/release`, for at most 30 seconds. Return this node's metadata offset."""
+def hold(node: Node) -> None:
+    """Hold all client requests until `state/release` is called, for at most 30 seconds."""
     node.component(RequestHold).hold()
-    return node.member.image.offset
 
 
 async def release(node: Node, *, offset: int = -1) -> None:
