@@ -278,7 +278,7 @@ class QuorumController:
     def write(self, decide: PeriodicDecider) -> asyncio.Future[int | None]:
         """Run a decider and append its metadata records. Only the control port and tests use this.
 
-        A decider whose response is true has written partitions whose leaders may not match the brokers' states.
+        If the decision's response is true, the controller then reconciles partition leaders with the brokers' states.
 
         Returns:
             A future for the offset of the last record, once that is committed. Its result is None if the controller is
