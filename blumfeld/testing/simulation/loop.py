@@ -13,8 +13,9 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import socket
+import sys
 from collections import deque
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from concurrent.futures import Executor
 from typing import TYPE_CHECKING, Any, TypeVar
 from weakref import WeakKeyDictionary
@@ -55,9 +56,16 @@ class SimulatedFuture(asyncio.Future[T]):
 class SimulatedTask(asyncio.Task[T]):
     """A task that is hashed by sequence number, not memory address, so that sets iterate deterministically."""
 
-    def __init__(self, coro: Any, *, loop: SimulatedLoop, **kwargs: Any) -> None:
+    def __init__(
+        self, coro: Any, *, loop: SimulatedLoop, context: contextvars.Context | None = None, **kwargs: Any
+    ) -> None:
         self._number = loop.universe.next_number()
-        super().__init__(coro, loop=loop, **kwargs)
+        self._own_context = contextvars.copy_context() if context is None else context
+        super().__init__(coro, loop=loop, context=self._own_context, **kwargs)
+
+    def get_context(self) -> contextvars.Context:
+        """Return the task's context, also on Python 3.11."""
+        return self._own_context
 
     def __hash__(self) -> int:
         return self._number
@@ -75,6 +83,8 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         """The open connections, which the kernel closes when the process ends."""
         self.running: dict[RemoteTask[Any], None] = {}
         """The unfinished tasks that other processes can await."""
+        self.generator_cleanups: set[asyncio.Task[None]] = set()
+        """The unfinished tasks that close abandoned asynchronous generators."""
         self._service_tasks: WeakKeyDictionary[asyncio.Future[Any], None] = WeakKeyDictionary()
         """The tasks of a service. asyncio reports a task's exception only once nothing refers to the task."""
         self._ready: deque[asyncio.Handle] = deque()
@@ -112,6 +122,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         universe.record_event(self._number, len(ready))
         universe.current = self
         asyncio._set_running_loop(self)
+        self.own_new_generators()
         for _ in range(len(ready)):
             handle = ready.popleft()
             if not handle._cancelled:
@@ -244,6 +255,8 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
             task = SimulatedTask(coro, loop=self, name=None if name is None else str(name), context=context, **kwargs)
         if self.host._dead_tasks is not None:
             self._service_tasks[task] = None
+        if self.has_exited:
+            self.universe._abandoned.append(task)  # type: ignore[arg-type]
         return task  # type: ignore[return-value]
 
     def _record_dead_task(self, task: object, error: BaseException | None) -> None:
@@ -284,8 +297,29 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         if pool is not None:
             pool.shutdown()
 
+    # --- Asynchronous generators ---
+
+    def own_new_generators(self) -> None:
+        """Make this loop close the asynchronous generators that start from now on, if they are abandoned (PEP 525)."""
+        sys.set_asyncgen_hooks(None, self._close_generator)
+
+    def _close_generator(self, generator: AsyncGenerator[Any, Any]) -> None:
+        async def aclose() -> None:
+            await generator.aclose()
+
+        if self.has_exited and self.universe._is_disposed:
+            return
+        # A task factory could start the task eagerly, inside whatever code has dropped the generator.
+        task = SimulatedTask[None](aclose(), loop=self)
+        self.generator_cleanups.add(task)
+        task.add_done_callback(self.generator_cleanups.discard)
+        if self.has_exited:
+            self.universe._abandoned.append(task)
+
     async def shutdown_asyncgens(self) -> None:
-        """Do nothing, because asynchronous generators end with the simulation."""
+        """Wait for the cleanup of the abandoned generators. The others end with the simulation."""
+        while self.generator_cleanups:
+            await asyncio.wait(self.generator_cleanups)
 
     # --- The network ---
 

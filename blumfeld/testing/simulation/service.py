@@ -14,6 +14,9 @@ if TYPE_CHECKING:
     from blumfeld.testing.simulation.host import Host
     from blumfeld.testing.simulation.running import RemoteTask
 
+GENERATOR_CLEANUP_S = 30.0
+"""The longest time that an exit waits for the cleanup of generators. Other tasks could keep abandoning new ones."""
+
 
 class Service:
     """A supervised application on a simulated host, as returned by `World.start`.
@@ -58,6 +61,7 @@ class Service:
 
         After a failure, the service is restarted if `restart_after_s` is set. Otherwise `give_up` is called.
         """
+        loop = self.host.ensure_process()
         universe, restarts = self.host.universe, self._restart_after_s is not None
         try:
             await self._main()
@@ -66,10 +70,16 @@ class Service:
         except asyncio.CancelledError:
             self._log("has stopped")
             restarts = False
-        except BaseException as error:  # noqa: BLE001  fails the simulated process, not the test
+        except BaseException as error:  # fails the simulated process, not the test
+            if universe._is_closed:
+                raise
             self._log(f"fails: {error!r}")
             if not restarts or not isinstance(error, Exception):
                 self._give_up(error)
+        if loop.generator_cleanups and not loop.has_exited:
+            with suppress(asyncio.CancelledError, TimeoutError):
+                async with asyncio.timeout(GENERATOR_CLEANUP_S):
+                    await loop.shutdown_asyncgens()  # as `asyncio.run` does
         universe.after(0.0, self._exit, self._process, restarts)
 
     def _exit(self, process: RemoteTask[None], restarts: bool) -> None:

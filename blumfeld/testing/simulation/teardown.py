@@ -1,40 +1,74 @@
 """Dispose of the tasks and clients of simulated processes that have ended.
 
 A killed process runs no cleanup code and reports no unclosed clients. The objects of a simulated one stay in the test
-process, where their finalizers would warn during a later test. They are therefore finalized quietly when the simulation
-ends. A process whose application code had finished is not treated so: a client that it has left open still warns.
+process, where the garbage collector would resume its coroutines, and their finalizers would warn, during a later test.
+They are therefore disposed of quietly when the simulation ends. A process whose application code had finished is not
+treated so: a client that it has left open still warns.
+
+Invariants:
+- Cleanup code runs on its own ended loop, where an `await` suspends it. If the `await` raised an exception instead, a
+  retry loop could catch that and never return control.
+- Only the garbage collector finalizes an application's own objects, because a fixture may still use them.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import ctypes
 import gc
 import inspect
 import sys
 import warnings
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from blumfeld.env.running_loop import Running, swap_running
+
+if TYPE_CHECKING:
+    from blumfeld.testing.simulation.loop import SimulatedLoop
 
 _LIBRARIES: Final = frozenset({"aiokafka", "asyncio", "blumfeld"})
 """The packages whose background tasks do not show that an application was still at work."""
-_MAX_CLOSE_ATTEMPTS: Final = 20
-"""Each `await` in cleanup code takes one attempt. A loop that catches every exception never ends."""
+_CLIENT_LIBRARIES: Final = frozenset({"aiohttp", "aiokafka", "asyncio"})
+"""The packages whose finalizers only report and close connections, which have ended with their loop."""
+_MAX_INTERRUPTIONS: Final = 20
+"""Each `await` in cleanup code takes one interruption. A loop that catches every exception survives them all."""
 
 
-def dispose(tasks: Sequence[asyncio.Task[Any]], *, has_services: bool) -> None:
-    """Close the unfinished tasks of ended processes, and finalize the clients of the interrupted applications."""
-    interrupted = {task.get_loop() for task in tasks if not _LIBRARIES.issuperset(_packages_of(task))}
+class SimulationEnded(BaseException):
+    """Interrupts an `await` of an ended process.
+
+    GeneratorExit would not do: an `await` in cleanup code turns it into a RuntimeError, which retry loops catch.
+    """
+
+
+def dispose(tasks: list[asyncio.Task[Any]], *, has_services: bool) -> None:
+    """Unwind the unfinished tasks of ended processes, and finalize the clients of the interrupted applications.
+
+    Args:
+        tasks: The tasks, oldest first. The list receives those that cleanup code creates, and is empty afterwards.
+        has_services: Whether the simulation has started a service.
+    """
+    interrupted = {_loop_of(task) for task in tasks if _runs_application(task)}
     # The search for clients reads the whole heap. A service may hold a client that has no task yet.
     may_have_clients = has_services or any("aiokafka" in _packages_of(task) for task in tasks)
     with _ignoring_finalizers():
+        _unwind_loops(tasks, interrupted)
         if interrupted and may_have_clients:
-            for client in _clients_of(interrupted):
-                # Unlike a call of `__del__`, this keeps the garbage collector from calling it again.
-                ctypes.pythonapi.PyObject_CallFinalizer(ctypes.py_object(client))
-        _close(task for task in tasks if task.get_loop() in interrupted)
-    _close(task for task in tasks if task.get_loop() not in interrupted)
+            has_other_finalizers = _finalize_clients(interrupted)
+            if has_other_finalizers:
+                gc.collect()
+    _unwind_loops(tasks, set(map(_loop_of, tasks)))
+
+
+def _loop_of(task: asyncio.Task[Any]) -> SimulatedLoop:
+    return cast("SimulatedLoop", task.get_loop())
+
+
+def _runs_application(task: asyncio.Task[Any]) -> bool:
+    return task in _loop_of(task).generator_cleanups or not _LIBRARIES.issuperset(_packages_of(task))
 
 
 def _packages_of(task: asyncio.Task[Any]) -> Iterator[str]:
@@ -45,25 +79,60 @@ def _packages_of(task: asyncio.Task[Any]) -> Iterator[str]:
         coroutine = coroutine.cr_await
 
 
-def _clients_of(loops: set[asyncio.AbstractEventLoop]) -> list[object]:
-    """Return the objects that have a finalizer and one of the loops as `_loop`, as aiokafka's clients do."""
-    objects = gc.get_objects()
-    # Arbitrary objects and classes may be unhashable, so these sets hold IDs.
-    kinds = {id(kind): kind for kind in map(type, objects)}
-    finalized = {key for key, kind in kinds.items() if inspect.isfunction(getattr(kind, "__del__", None))}
-    loop_ids = set(map(id, loops))
-    candidates = [each for each in objects if id(type(each)) in finalized]
-    return [each for each in candidates if id(inspect.getattr_static(each, "_loop", None)) in loop_ids]
+def _finalize_clients(loops: set[SimulatedLoop]) -> bool:
+    """Finalize the client libraries' objects on the loops. Return whether another object there has a finalizer."""
+    holders = gc.get_referrers(*loops)
+    # An object refers to its attributes directly, or through its `__dict__`.
+    if namespaces := [each for each in holders if type(each) is dict and "_loop" in each]:
+        holders += gc.get_referrers(*namespaces)
+    loop_ids = set(map(id, loops))  # an arbitrary attribute may be unhashable
+    has_others = False
+    for holder in holders:
+        finalizer = inspect.getattr_static(type(holder), "__del__", None)
+        if not inspect.isfunction(finalizer) or id(inspect.getattr_static(holder, "_loop", None)) not in loop_ids:
+            continue
+        if str(finalizer.__module__).partition(".")[0] in _CLIENT_LIBRARIES:
+            # Unlike a call of `__del__`, this keeps the garbage collector from calling it again.
+            ctypes.pythonapi.PyObject_CallFinalizer(ctypes.py_object(holder))
+        else:
+            has_others = True
+    return has_others
 
 
-def _close(tasks: Iterable[asyncio.Task[Any]]) -> None:
-    for task in tasks:
-        coroutine = task.get_coro()
-        assert coroutine is not None
-        for _ in range(_MAX_CLOSE_ATTEMPTS):
-            with suppress(BaseException):
-                coroutine.close()
-                break
+def _unwind_loops(tasks: list[asyncio.Task[Any]], loops: set[SimulatedLoop]) -> None:
+    """Unwind the tasks of these loops, and remove them from the list."""
+    while selected := [task for task in tasks if task.get_loop() in loops]:
+        tasks[:] = [task for task in tasks if task.get_loop() not in loops]
+        # A worker ends before the task that started it closes their client, whose calls would then fail at once.
+        for task in reversed(selected):
+            with _as_current(task):
+                get_context = getattr(task, "get_context", contextvars.copy_context)  # new in Python 3.12
+                get_context().run(_unwind, task)
+
+
+def _unwind(task: asyncio.Task[Any]) -> None:
+    """Interrupt a task's coroutine until it ends."""
+    coroutine: Any = task.get_coro()
+    with suppress(BaseException):  # any exception means that the coroutine has ended
+        if task in _loop_of(task).generator_cleanups and not coroutine.cr_suspended:
+            coroutine.send(None)
+        for _ in range(_MAX_INTERRUPTIONS):
+            coroutine.throw(SimulationEnded())
+        # Never free this coroutine, even at exit. That would resume it without a loop, where it would retry for ever.
+        ctypes.pythonapi.Py_IncRef(ctypes.py_object(coroutine))
+
+
+@contextmanager
+def _as_current(task: asyncio.Task[Any]) -> Iterator[None]:
+    """Make a task and its loop the running ones, which `asyncio.timeout` and task groups require."""
+    loop = _loop_of(task)
+    outer = swap_running(Running(loop, task))
+    loop.own_new_generators()
+    try:
+        yield
+    finally:
+        asyncio._leave_task(loop, task)
+        swap_running(outer)
 
 
 @contextmanager

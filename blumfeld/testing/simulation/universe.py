@@ -16,6 +16,7 @@ import asyncio
 import gc
 import hashlib
 import logging
+import sys
 from collections import deque
 from collections.abc import Callable, Coroutine
 from contextlib import contextmanager
@@ -95,6 +96,7 @@ class Universe:
         """The notes about faults that tested nothing. `close` issues them, because a run captures log messages."""
         self._log_level = log_level
         self._is_closed = False
+        self._is_disposed = False
 
     # --- Time ---
 
@@ -193,12 +195,13 @@ class Universe:
         for host in self.hosts.values():
             host.cut_power()
         self._is_closed = True
-        abandoned, self._abandoned = self._abandoned, []
-        with _isolated():
-            # This loop rejects every call. Without one, `get_event_loop` in cleanup code would open a real loop.
-            swap_running(Running(asyncio.AbstractEventLoop()))  # type: ignore[abstract]
-            dispose(abandoned, has_services=any(host._dead_tasks is not None for host in self.hosts.values()))
         self._queue.clear()
+        with _isolated():
+            # This loop rejects every call. Without one, `get_event_loop` in a finalizer would open a real loop.
+            swap_running(Running(asyncio.AbstractEventLoop()))  # type: ignore[abstract]
+            dispose(self._abandoned, has_services=any(host._dead_tasks is not None for host in self.hosts.values()))
+        self._is_disposed = True
+        self._queue.clear()  # cleanup code can set timers
         for text in notes:
             note_each_test(text)
 
@@ -210,7 +213,7 @@ class Universe:
         tasks = {task for task in asyncio.all_tasks(loop) if not task.done()}
         for task in tasks:
             task._log_destroy_pending = False  # type: ignore[attr-defined]
-        self._abandoned.extend(tasks)
+        self._abandoned.extend(sorted(tasks, key=hash))  # the hash is a sequence number
 
     # --- The event log ---
 
@@ -246,6 +249,7 @@ class Universe:
 def _isolated() -> Iterator[None]:
     """Hide the caller's event loop, and disable the garbage collector, whose timing does not depend on the seed."""
     outer = swap_running(Running())
+    generator_hooks = sys.get_asyncgen_hooks()
     was_gc_enabled = gc.isenabled()
     gc.disable()
     try:
@@ -253,4 +257,5 @@ def _isolated() -> Iterator[None]:
     finally:
         if was_gc_enabled:
             gc.enable()
+        sys.set_asyncgen_hooks(*generator_hooks)
         swap_running(outer)

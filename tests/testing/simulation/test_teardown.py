@@ -1,16 +1,18 @@
-"""Tests that the clients of a killed service do not warn, and that the clients which a service forgets still do."""
+"""Tests that a killed service ends quietly with the simulation, and that the clients which one forgets still warn."""
 
 import asyncio
 import gc
 import sys
 import warnings
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
+from contextvars import ContextVar
 from unittest.mock import patch
 
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 
 from blumfeld.testing.simulation import Universe, simulated
+from blumfeld.testing.simulation.service import Service
 from tests.plugins import leaked_clients
 
 
@@ -134,6 +136,182 @@ def test_the_heap_is_not_searched_without_a_service_or_an_aiokafka_client():
     universe = Universe(0)
     universe.host("idler").run(idle())
     universe.run(asyncio.sleep(1))
-    with patch.object(gc, "get_objects", return_value=[]) as search:
+    with patch.object(gc, "get_referrers", return_value=[]) as search:
         universe.close()
     search.assert_not_called()
+
+
+MAX_RETRIES = 500
+"""Ends a retry loop that would otherwise hang the test."""
+TABLE = ContextVar("table")
+
+
+async def in_finally(cleanup):
+    try:
+        await asyncio.sleep(100)
+    finally:
+        await cleanup()
+
+
+@asynccontextmanager
+async def _rolling_back(cleanup):
+    try:
+        yield
+    except BaseException:
+        await cleanup()
+        raise
+
+
+async def in_context_manager(cleanup):
+    async with _rolling_back(cleanup):
+        await asyncio.sleep(100)
+
+
+async def in_exit_stack(cleanup):
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(cleanup)
+        stack.push_async_callback(cleanup)
+        await asyncio.sleep(100)
+
+
+async def in_task_group(cleanup):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(in_finally(cleanup))
+        await in_finally(cleanup)
+
+
+async def in_timeout(cleanup):
+    async with asyncio.timeout(1000):
+        await in_finally(cleanup)
+
+
+async def in_new_task(cleanup):
+    await in_finally(lambda: asyncio.shield(cleanup()))
+
+
+async def in_running_generator(cleanup):
+    async def orders():
+        yield await in_finally(cleanup)
+
+    async for _ in orders():
+        pass
+
+
+async def in_suspended_generator(cleanup):
+    async def orders():
+        async with _rolling_back(cleanup):
+            yield
+
+    async for _ in orders():
+        await asyncio.sleep(100)
+
+
+SHAPES = [
+    in_finally,
+    in_context_manager,
+    in_exit_stack,
+    in_task_group,
+    in_timeout,
+    in_new_task,
+    in_running_generator,
+    in_suspended_generator,
+]
+
+
+@pytest.mark.parametrize("caught", [Exception, BaseException])  # a bare `except` catches BaseException
+def test_a_retry_loop_ends_with_the_simulation_whatever_its_cleanup_awaits(complaints_of, caught):
+    retries = {}
+
+    async def retry(consumer, shape, name, cleanup):
+        key = shape.__name__, name
+        retries[key] = 0
+        while retries[key] < MAX_RETRIES:
+            try:
+                TABLE.get()  # fails at once in another context
+                await consumer.getmany(timeout_ms=10)  # fails at once if the consumer has stopped
+                await shape(cleanup)
+            except caught:
+                retries[key] += 1
+
+    async def kitchen(servers):
+        TABLE.set(1)
+        consumer = AIOKafkaConsumer("orders", bootstrap_servers=servers, group_id="kitchen")
+        cleanups = {
+            "commit": consumer.commit,
+            "sleep": lambda: asyncio.sleep(1),
+            "yield": lambda: asyncio.sleep(0),
+            "thread": lambda: asyncio.to_thread(int),
+            "connect": lambda: asyncio.open_connection("world", 80),
+        }
+        async with consumer, asyncio.TaskGroup() as group:
+            for shape in SHAPES:
+                for name, cleanup in cleanups.items():
+                    group.create_task(retry(consumer, shape, name, cleanup))
+
+    async def test(world):
+        await world.topic("orders")
+        service = world.start("kitchen", kitchen, world.bootstrap_servers)
+        await asyncio.sleep(10)
+        service.kill()
+        assert set(retries.values()) == {0}
+
+    assert complaints_of(test) == []
+    allowed = 0 if caught is Exception else MAX_RETRIES - 1
+    assert {key: count for key, count in retries.items() if count > allowed} == {}
+
+
+def _interrupt(main):
+    """Run a coroutine as a service would, and end the simulation while it waits."""
+    universe = Universe(0)
+    Service(universe.host("kitchen"), main, None, pytest.fail).start()
+    universe.run(asyncio.sleep(1))
+    universe.close()
+
+
+@pytest.mark.parametrize("shape", [shape for shape in SHAPES if shape is not in_new_task])
+def test_cleanup_code_runs_up_to_its_first_await(shape):
+    steps = set()
+
+    async def cleanup():
+        steps.add("before")
+        await asyncio.sleep(0)
+        steps.add("after")
+
+    _interrupt(lambda: shape(cleanup))
+    assert steps == {"before"}
+
+
+def test_only_an_object_that_nothing_else_uses_is_finalized():
+    finalized = []
+
+    class Ledger:
+        def __init__(self, name):
+            self.name, self.cycle = name, self
+
+        async def serve(self):
+            self._loop = asyncio.get_running_loop()
+            await asyncio.sleep(100)
+
+        def __del__(self):
+            finalized.append(self.name)
+
+    fixture = Ledger("fixture")
+    _interrupt(lambda: asyncio.gather(fixture.serve(), Ledger("local").serve()))
+    assert finalized == ["local"]
+
+
+def test_the_search_for_clients_runs_no_metaclass():
+    looked_up = []
+
+    class Recording(type):
+        def __getattr__(cls, name):
+            looked_up.append(name)
+            raise AttributeError(name)
+
+    class Settings(metaclass=Recording):
+        async def serve(self):
+            self._loop = asyncio.get_running_loop()
+            await asyncio.sleep(100)
+
+    _interrupt(Settings().serve)
+    assert looked_up == []
