@@ -1,6 +1,7 @@
 """Tests how predicates see Protobuf defaults, and the notes about encoded records that a negative assertion misses."""
 
 import copy
+import operator
 import pickle
 
 import pytest
@@ -82,10 +83,17 @@ def test_arguments_share_no_list(client, orders):
     assert argument_of_predicate(client, orders)["codes"] == []
 
 
-def test_an_argument_can_be_copied(client, orders):
+def test_an_argument_and_its_copies_pass_for_dicts_and_keep_the_defaults(client, orders):
     order = argument_of_predicate(client, orders)
-    assert copy.deepcopy(order)["cents"] == 0
-    assert pickle.loads(pickle.dumps(order)) == ORDER
+    pickles = [pickle.dumps(order, protocol) for protocol in range(pickle.HIGHEST_PROTOCOL + 1)]
+    for each in (order, copy.copy(order), copy.deepcopy(order), *map(pickle.loads, pickles)):
+        assert each == ORDER
+        assert each["cents"] == 0
+        assert each["lines"][1]["cups"] == 0
+        kind = type(each)
+        assert operator.eq(kind, dict)
+        assert not operator.ne(dict, kind)  # as DeepDiff compares types
+        assert kind.__name__ == "dict"  # as JMESPath does
 
 
 @pytest.mark.parametrize("dump", [yaml.safe_dump, yaml.dump])
