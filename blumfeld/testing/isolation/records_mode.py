@@ -265,8 +265,8 @@ class RecordsMode(Mode):
         )
         lines += [
             f"group {group} had not committed the records of earlier tests in {partitions}, which the mode `records` "
-            "has removed. Its service could not replay them after its start, as it would on Apache Kafka, so it may "
-            "have lost state. Produce all input that this test depends on in this test, with keys of its own"
+            "has removed. That matters only if its service rebuilds state by replaying input. In that case, produce "
+            "all input that this test depends on in this test, with keys of its own"
             for group, partitions in self.view.not_replayed.items()
         ]
         lines += self._live_clients

@@ -68,6 +68,8 @@ def test_a_report_names_uncommitted_input_only_for_a_group_that_existed_before_t
     output = run(tmp_path, "-o", "kafka_isolation=records", "--tb=short", test_it=SUITE, code=1)
     _, restart, others = output.replace("_ test_new_group _", "_ test_restart _").split("_ test_restart _")
     assert "group tally had not committed the records of earlier tests in visits-0," in restart
+    assert "only if its service rebuilds state" in restart
+    assert "Apache Kafka" not in restart  # this service starts at `latest`, and replays nothing there either
     assert "had not committed" not in others
 
 
