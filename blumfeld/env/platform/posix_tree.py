@@ -25,6 +25,7 @@ from typing import IO, Any, Final
 
 import psutil
 
+from blumfeld.env.debuggers import hide_from_debuggers
 from blumfeld.env.unpatched import real_time, sleep
 
 assert sys.platform != "win32"
@@ -106,6 +107,7 @@ class ProcessTree:
         )
         self._pid = self._group = self._first.pid
         reader = threading.Thread(target=read_output, args=(self._first.stdout,), daemon=True)
+        hide_from_debuggers(reader)
         reader.start()
         self._cleanup.callback(reader.join, 1.0)
 

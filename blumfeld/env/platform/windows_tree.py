@@ -19,6 +19,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from typing import IO, Final
 
+from blumfeld.env.debuggers import hide_from_debuggers
 from blumfeld.env.platform import windows
 from blumfeld.env.unpatched import real_time
 
@@ -51,6 +52,7 @@ class ProcessTree:
             creationflags=subprocess.CREATE_NEW_PROCESS_GROUP,
         )
         reader = threading.Thread(target=read_output, args=(self._first.stdout,), daemon=True)
+        hide_from_debuggers(reader)
         reader.start()
         job = windows.create_job()
         self._cleanup.callback(reader.join, 1.0)

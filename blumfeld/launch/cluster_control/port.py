@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 
 from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.control.port import ControlServer, encode_json
+from blumfeld.env.debuggers import hide_from_debuggers
 from blumfeld.env.environment import Env
 from blumfeld.env.event_loop import RealTimeEventLoop
 from blumfeld.launch.cluster_control.endpoints import READ_ONLY, ClusterEndpoints, ManagedBroker
@@ -60,6 +61,7 @@ class ClusterPort(ControlServer):
         self._loop = RealTimeEventLoop()
         self._closing = asyncio.Event()
         self._thread = threading.Thread(target=self._run, args=(listener,), name="blumfeld-control", daemon=True)
+        hide_from_debuggers(self._thread)
         self._thread.start()
 
     def _run(self, listener: socket.socket) -> None:
@@ -84,4 +86,8 @@ class ClusterPort(ControlServer):
         self._thread.join(CLOSE_TIMEOUT_S)
 
     async def call(self, name: str, query: dict[str, str], arguments: dict[str, Any]) -> bytes:
-        return await self._workers.do(lambda: encode_json(self._endpoints.call(name, query, arguments)))
+        def work() -> bytes:
+            hide_from_debuggers()
+            return encode_json(self._endpoints.call(name, query, arguments))
+
+        return await self._workers.do(work)

@@ -20,6 +20,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 import blumfeld
+from blumfeld.env.debuggers import hide_from_debuggers
 from blumfeld.env.platform import system
 from blumfeld.env.unpatched import real_files, real_time, sleep
 from blumfeld.node.listed_brokers import list_each_other
@@ -147,6 +148,7 @@ class BrokerProcess:
             assert isinstance(self._child, subprocess.Popen)
             self._banner_printed.clear()
             self._copier = threading.Thread(target=self._copy_output, args=(self._child, self._on_line), daemon=True)
+            hide_from_debuggers(self._copier)
             self._copier.start()
 
     def _forked(self, environment: Mapping[str, str], log: int) -> ForkedProcess | None:

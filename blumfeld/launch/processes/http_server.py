@@ -18,6 +18,7 @@ from typing import IO, Final, Self
 
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.config.properties import escape
+from blumfeld.env.debuggers import hide_from_debuggers
 from blumfeld.env.platform import system
 from blumfeld.launch.processes.broker import with_package_path
 from blumfeld.node.errors import StartError
@@ -85,6 +86,7 @@ class ServerProcess:
         self._supervisor = threading.Thread(
             target=self._supervise, args=(command, with_package_path(variables)), name=self._name, daemon=True
         )
+        hide_from_debuggers(self._supervisor)
         self._supervisor.start()
 
     def _supervise(self, command: Sequence[str], environment: Mapping[str, str]) -> None:

@@ -20,6 +20,7 @@ from threading import Thread
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qs
 
+from blumfeld.env.debuggers import hide_from_debuggers
 from blumfeld.env.platform import system
 from blumfeld.env.port_overlap import check_no_overlap
 from blumfeld.env.unpatched import wall_time
@@ -149,7 +150,9 @@ class Issuer:
     def __enter__(self) -> Issuer:
         if self._is_closed:
             self._server, self._is_closed = self._open(self._server.server_port), False
-        Thread(target=self._server.serve_forever, args=(SHUTDOWN_POLL_S,), name="issuer", daemon=True).start()
+        thread = Thread(target=self._server.serve_forever, args=(SHUTDOWN_POLL_S,), name="issuer", daemon=True)
+        hide_from_debuggers(thread)
+        thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:

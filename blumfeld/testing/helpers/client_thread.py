@@ -6,10 +6,12 @@ import asyncio
 import os
 import threading
 from collections.abc import Callable, Coroutine
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import NoBroker
+from blumfeld.env.debuggers import hide_from_debuggers
 from blumfeld.env.event_loop import RealTimeEventLoop
 from blumfeld.rpc.node_client import NodeConnectionError
 
@@ -25,7 +27,9 @@ class ClientThread:
         self._timeout_s = timeout_s
         self._process = os.getpid()
         self._loop = RealTimeEventLoop()
+        self._loop.set_default_executor(ThreadPoolExecutor(None, "asyncio", initializer=hide_from_debuggers))
         self._thread = threading.Thread(target=self._loop.run_forever, name="blumfeld-testing", daemon=True)
+        hide_from_debuggers(self._thread)
         self._thread.start()
 
     def close(self) -> None:
