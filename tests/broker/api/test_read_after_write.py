@@ -31,6 +31,8 @@ from blumfeld.protocol.schema import Request
 from tests.broker.api.admin_harness import Admin
 from tests.helpers.simulated_broker import build_struct
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 TOPIC, READ, ALLOW = 2, 3, 3
 ALICE = {"principal": "User:alice", "host": "*", "operation": READ, "permission_type": ALLOW}
 ACL = CreateAclsRequest.Creation(resource_type=TOPIC, resource_name="orders", **ALICE)

@@ -15,6 +15,8 @@ from blumfeld.protocol.errors import ErrorCode
 from tests.cluster.membership.lifecycle_harness import EPOCH, LISTENERS, Harness
 from tests.helpers.waiting import until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 async def test_registration_carries_the_broker_identity(harness: Harness) -> None:
     harness.lifecycle.start(LISTENERS)

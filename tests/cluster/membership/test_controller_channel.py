@@ -24,6 +24,8 @@ from blumfeld.security.principal import ANONYMOUS
 from tests.cluster.peers import CUT, Peer, listening
 from tests.helpers.waiting import until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 ENV = Env.in_memory()
 HEARTBEAT = BrokerHeartbeatRequest(broker_id=1, current_metadata_offset=0, want_fence=False, want_shut_down=False)
 VERSIONS = {

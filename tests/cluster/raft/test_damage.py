@@ -28,6 +28,8 @@ from tests.cluster.raft.io.small_storage import opened
 from tests.cluster.raft.quorum import voters_of
 from tests.helpers.waiting import until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 SEGMENT = f"{DIRECTORY}/{0:020}.log"
 RECORDS = [b"first", b"second", b"last"]
 

@@ -29,6 +29,8 @@ from tests.cluster.raft.drivers import CLUSTER_ID, DIRECTORY, QUICK, JumpingCloc
 from tests.cluster.raft.quorum import endpoint_of, key_of
 from tests.helpers.waiting import until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 TOPIC = "__cluster_metadata"
 
 

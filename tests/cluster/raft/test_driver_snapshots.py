@@ -16,6 +16,8 @@ from blumfeld.protocol.messages.fetch_snapshot import FetchSnapshotRequest, Fetc
 from tests.cluster.raft.drivers import DIRECTORY, QUICK, JumpingClock, Machine, Machines
 from tests.helpers.waiting import until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 TOPIC = "__cluster_metadata"
 
 

@@ -26,6 +26,8 @@ from tests.cluster.raft.drivers import CLUSTER_ID, DIRECTORY, QUICK
 from tests.cluster.raft.quorum import LISTENER, endpoint_of, key_of
 from tests.helpers.waiting import until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 def listeners_of(node_id):
     """Return a node's listeners. The voters connect to the second one."""

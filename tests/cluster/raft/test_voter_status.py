@@ -14,6 +14,8 @@ from tests.cluster.raft.drivers import CLUSTER_ID, QUICK, Machine, Machines
 from tests.cluster.raft.quorum import key_of
 from tests.helpers.waiting import until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 ADVICE = "kafka-metadata-quorum.sh add-controller"
 
 

@@ -17,6 +17,8 @@ from tests.cluster.raft.drivers import DIRECTORY, QUICK, Machine, Machines
 from tests.cluster.raft.quorum import Quorum, voters_of
 from tests.helpers.waiting import until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 OPTIONS = QUICK._replace(blank_voter_wait_ms=math.inf, checks_history=True)
 SEGMENT = f"{0:020}.log"
 

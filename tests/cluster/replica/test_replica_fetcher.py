@@ -31,6 +31,8 @@ from tests.cluster.fake_cluster import FakeBroker, FakeCluster, batch, context
 from tests.cluster.peers import CUT, Peer, listening
 from tests.helpers.waiting import until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 PROMPT_S = 3
 """Shorter than the long polls and socket timeouts that a fetcher must not wait out."""
 
