@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import os
+import select
 import stat
 import sys
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import contextmanager
 
 import click
 
@@ -20,6 +22,7 @@ READ_BYTES = 64 << 10
 
 Together with `RECORDS_PER_BATCH`, this size keeps batches well below a broker's size limit.
 """
+END_CHECK_INTERVAL_S = 0.25
 
 
 def reads_stream(options: ProduceOptions) -> bool:
@@ -44,8 +47,12 @@ async def read_input(options: ProduceOptions, lines: InputLines) -> AsyncIterato
     descriptor = sys.stdin.fileno()
     status = os.fstat(descriptor)
     total = status.st_size if stat.S_ISREG(status.st_mode) else None
-    with ProgressBar("producing", total, BYTES, enabled=not options.quiet and not os.isatty(descriptor)) as bar:
-        while data := await _read(descriptor):
+    ready = asyncio.Event()
+    with (
+        ProgressBar("producing", total, BYTES, enabled=not options.quiet and not os.isatty(descriptor)) as bar,
+        _watch_for_end(descriptor, ready),
+    ):
+        while data := await _read(descriptor, ready):
             if complete := lines.feed(data):
                 yield complete
             bar.advance(len(data))
@@ -53,15 +60,40 @@ async def read_input(options: ProduceOptions, lines: InputLines) -> AsyncIterato
             yield complete
 
 
-async def _read(descriptor: int) -> bytes:
+@contextmanager
+def _watch_for_end(descriptor: int, ready: asyncio.Event) -> Iterator[None]:
+    """Check a pipe periodically with `select`, and set `ready` if a read would not block.
+
+    On macOS, kqueue does not report the end of a named pipe. One timer serves all reads, so that none gets slower.
+    """
+    if os.name != "posix" or not stat.S_ISFIFO(os.fstat(descriptor).st_mode):
+        yield
+        return
+    loop = asyncio.get_running_loop()
+
+    def check() -> None:
+        nonlocal timer
+        readable, _, _ = select.select([descriptor], [], [], 0)
+        if readable:
+            ready.set()
+        timer = loop.call_later(END_CHECK_INTERVAL_S, check)
+
+    timer = loop.call_later(END_CHECK_INTERVAL_S, check)
+    try:
+        yield
+    finally:
+        timer.cancel()
+
+
+async def _read(descriptor: int, ready: asyncio.Event) -> bytes:
     """Wait for input on a file descriptor and return the available bytes, or empty bytes at end of file.
 
-    The wait can be cancelled.
+    The wait can be cancelled. It also ends when `ready` is set.
     """
     if stat.S_ISREG(os.fstat(descriptor).st_mode):  # a file never blocks, and kqueue would not report its end
         return os.read(descriptor, READ_BYTES)
     loop = asyncio.get_running_loop()
-    ready = asyncio.Event()
+    ready.clear()
     try:
         loop.add_reader(descriptor, ready.set)
     except (OSError, NotImplementedError):  # Windows, or a device that cannot be polled, such as /dev/null
