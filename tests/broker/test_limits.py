@@ -29,6 +29,8 @@ from tests.broker.listener_harness import (
 )
 from tests.helpers.waiting import until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 @pytest.fixture
 async def scenes() -> AsyncIterator[list[ListenerHarness]]:
@@ -184,7 +186,7 @@ async def test_connection_limits_can_be_changed_at_runtime(scenes: list[Listener
 
 
 async def test_idle_connections_are_closed_but_busy_or_waiting_ones_are_not(scenes: list[ListenerHarness]) -> None:
-    scene = await opened(scenes, connections_max_idle_ms="1000")  # longer than any event loop stall
+    scene = await opened(scenes, connections_max_idle_ms="200")
     idle, _ = await scene.connect()
     busy, busy_writer = await scene.connect()
     waiting, writer = await scene.connect()
@@ -210,7 +212,7 @@ async def test_incomplete_frame_counts_as_idle(scenes: list[ListenerHarness]) ->
 
 
 async def test_client_that_reads_no_responses_counts_as_idle(scenes: list[ListenerHarness]) -> None:
-    scene = await opened(scenes, connections_max_idle_ms="1000")  # longer than any event loop stall
+    scene = await opened(scenes, connections_max_idle_ms="200")
     scene.groups = [ListGroupsResponse.Group(group_id="g" * 1000, protocol_type="consumer")] * 100
     _, writer = await scene.connect()
     writer.transport.pause_reading()  # type: ignore[attr-defined]  # a socket's transport reads and writes

@@ -36,6 +36,8 @@ from tests.cluster.peers import CUT, Peer, listening
 from tests.helpers.waiting import until
 from tests.rpc.samples import ENV, FETCH, LIST, peer
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 class SilentNetwork(RealNetwork):
     """A network on which every connection attempt times out."""

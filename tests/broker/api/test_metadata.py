@@ -18,6 +18,8 @@ from tests.broker.api.admin_harness import Admin
 from tests.cluster.controller.harness import CLUSTER_ID, uuid
 from tests.helpers.waiting import until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 @pytest.fixture
 def admin() -> Admin:

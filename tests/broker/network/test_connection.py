@@ -33,6 +33,8 @@ from tests.broker.listener_harness import (
 )
 from tests.helpers.waiting import until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 @pytest.fixture(params=["alone", "polled"])
 async def scene(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[ListenerHarness]:
@@ -307,11 +309,7 @@ async def test_aborted_connections_leak_no_tasks_or_futures(scene: ListenerHarne
     assert len(asyncio.all_tasks()) == before
 
 
-async def test_half_closed_client_receives_all_responses(
-    scene: ListenerHarness, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    # On a busy machine, the real grace period can end before the test responds to the Produce request.
-    monkeypatch.setattr("blumfeld.broker.network.connection.CLOSE_GRACE_S", 3600.0)
+async def test_half_closed_client_receives_all_responses(scene: ListenerHarness) -> None:
     reader, writer = await scene.connect()
     writer.write(b"".join(list_groups(n) for n in range(200)) + produce(200) + list_groups(201))
     writer.write_eof()

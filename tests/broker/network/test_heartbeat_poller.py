@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from blumfeld.broker.network import heartbeat_poller, listener, request_cost
+from blumfeld.broker.network import heartbeat_poller, listener
 from blumfeld.concurrency import budgets, scheduler
 from blumfeld.protocol.keys import ApiKey
 from tests.broker.listener_harness import ListenerHarness, correlation_ids, heartbeat, list_groups, produce
@@ -19,11 +19,9 @@ pytestmark = pytest.mark.skipif(not hasattr(select, "epoll"), reason="only Linux
 
 
 @pytest.fixture
-async def scene(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[ListenerHarness]:
+async def scene(monkeypatch: pytest.MonkeyPatch, virtual_time: None) -> AsyncIterator[ListenerHarness]:
     monkeypatch.setattr(listener, "POLLER_MIN_CONNECTIONS", 2)
     monkeypatch.setattr(heartbeat_poller, "REQUIRED_HEARTBEATS", 1)
-    # On a busy machine, a preempted request would count as slow and move its connection to another scheduler queue.
-    monkeypatch.setattr(request_cost, "QUICK_S", math.inf)
     scene = ListenerHarness()
     await scene.open()
     yield scene

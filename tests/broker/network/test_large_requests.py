@@ -18,6 +18,8 @@ from blumfeld.protocol.messages.produce import ProduceRequest
 from tests.broker.listener_harness import ListenerHarness, correlation_ids, framed, is_closed, list_groups, produce
 from tests.helpers.waiting import until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 def producing(topics: int, partitions: int, transactional_id: str | None = None, size: int = 100) -> ProduceRequest:
     data = [ProduceRequest.Topic.Partition(index=n, records=b"r" * size) for n in range(partitions)]

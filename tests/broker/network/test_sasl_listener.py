@@ -41,6 +41,8 @@ from blumfeld.security.client_security import client_security_from_properties
 from tests.helpers.raw import decoded, framed
 from tests.helpers.waiting import until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 SETTINGS = (
     "sasl.enabled.mechanisms=PLAIN",
     'listener.name.in.plain.sasl.jaas.config=a.PlainLoginModule required user_alice="secret" user_b="b";',

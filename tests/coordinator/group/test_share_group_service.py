@@ -22,6 +22,8 @@ from tests.coordinator.group.share.members import Member
 from tests.coordinator.group.share.settings import NO_DELAY_SETTINGS
 from tests.helpers.waiting import until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 class Harness:
     """A share group service with a fake coordinator runtime and a fake state persister."""

@@ -25,6 +25,8 @@ from tests.coordinator.fake_log import FakeLog
 from tests.coordinator.txn.marker_harness import markers
 from tests.helpers.waiting import until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 WRITE_TIMEOUT_MS = 5_000
 
 

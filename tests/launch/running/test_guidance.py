@@ -16,6 +16,7 @@ from blumfeld.cli.common.session import with_local_clusters
 from blumfeld.cli.main import cli
 from blumfeld.cli.servers import up_start
 from blumfeld.cli.servers.background import keep_recorded, take_over
+from blumfeld.env.clock import ManualClock
 from blumfeld.launch.running import records, selection
 from blumfeld.launch.running.clusters import read_clusters
 from blumfeld.launch.running.conflicts import check_not_running
@@ -212,6 +213,7 @@ def test_logs_ends_when_its_reader_has_exited(machine, monkeypatch):
 def test_logs_exits_with_0_after_a_repeated_ctrl_c(machine, monkeypatch):
     machine.save(machine.node("id 7"))
     monkeypatch.setattr(logs.time, "sleep", lambda _: signal.raise_signal(signal.SIGINT))
+    monkeypatch.setattr("blumfeld.cli.common.repeated_signals.time", ManualClock())
     previous = signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
         assert run("logs --follow --tail 0") == (0, "")

@@ -251,8 +251,9 @@ def test_closing_stops_the_round() -> None:
 
 
 def test_throttler_limits_the_rate() -> None:
-    pace = CleanerThrottle(SystemClock(), 100_000.0, dirty().log.log_dir)
-    started = monotonic()
+    log_dir = dirty().log.log_dir
+    started = monotonic()  # The throttle counts from its creation.
+    pace = CleanerThrottle(SystemClock(), 100_000.0, log_dir)
     for _ in range(10):
         pace.throttle(1_000)
     assert 0.08 < monotonic() - started < 10
