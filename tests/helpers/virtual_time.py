@@ -1,7 +1,7 @@
 """The fixture `virtual_time`, for tests with short timeouts that need a real event loop, real sockets or real threads.
 
 It replaces the loop's clock and `SystemClock` with one that runs only while the loop has nothing to do. Callbacks, the
-jobs of thread pools and pauses of the process take no time, so a timeout expires only if the awaited event does not come.
+jobs of thread pools and pauses of the process take no time, so a timeout expires only if its event does not come.
 
 The loop still waits for its timers, because the kernel and other threads may be about to wake it. A test with long
 timers belongs in the simulation. A test that measures how long the loop is blocked must not use this clock.
