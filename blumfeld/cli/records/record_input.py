@@ -70,6 +70,7 @@ def _watch_for_end(descriptor: int, ready: asyncio.Event) -> Iterator[None]:
         yield
         return
     loop = asyncio.get_running_loop()
+    timer: asyncio.TimerHandle
 
     def check() -> None:
         nonlocal timer
