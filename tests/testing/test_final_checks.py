@@ -10,21 +10,26 @@ from blumfeld.testing import final_checks
 from blumfeld.testing.connection import Connection
 from blumfeld.testing.helpers import notices
 from blumfeld.testing.helpers.owners import Kind, Owner, owners
+from blumfeld.testing.simulation.universe import Universe
 
 
 @pytest.fixture
 def notes_of(monkeypatch):
+    universe = Universe(0)
+    monkeypatch.setattr(final_checks, "now_s", lambda: universe.now)
+
     def run(*checks):
         notes = []
         monkeypatch.setattr(notices, "test_note_takers", [notes.append])
-        connection = Connection(None, SimpleNamespace(), asyncio.run, 60)
+        connection = Connection(None, SimpleNamespace(), universe.run, 60)
         with owners.running(Owner(Kind.TEST)) as test, test.cleanup:
             for check in checks:
                 final_checks.check_after_test(connection, check, check)
             assert not notes, "a check has run during the test"
         return notes
 
-    return run
+    yield run
+    universe.close()
 
 
 async def note(text="note"):
@@ -44,6 +49,5 @@ def test_a_failed_check_does_not_stop_the_next(notes_of):
     assert notes_of(lambda: 1 / 0, note) == ["note"]
 
 
-def test_the_checks_share_one_time_limit(notes_of, monkeypatch):
-    monkeypatch.setattr(final_checks, "TIME_LIMIT_S", 0.01)
+def test_the_checks_share_one_time_limit(notes_of):
     assert notes_of(asyncio.Event().wait, note) == []
