@@ -37,12 +37,6 @@ CATCH_UP_WAIT_S: Final = 3.0
 
 After this time, the read uses the state in memory.
 """
-STALL_WAIT_S: Final = 6.0
-"""How much longer a write waits if the cluster may only be slow.
-
-Serializers register known schemas, which must succeed during an outage. The state in memory can miss a deletion,
-however, and such a registration then stores nothing. Both waits together stay below our client's timeout of 10 s.
-"""
 CACHED_WAIT_S: Final = 0.25
 """How long a lookup by schema ID or GUID waits for the latest records of the schemas topic.
 
@@ -95,7 +89,7 @@ class Registry:
         """Run an operation that changes a subject, append its records to the topic, and return its result."""
         results = Results()
         async with self._request():
-            decision = await self._read(decide, results, is_write=True)
+            decision = await self._read(decide, results)
             if not decision.records:
                 return decision.result
             # Changes of one subject take turns, because each invalidates the compatibility checks of the others.
@@ -126,14 +120,10 @@ class Registry:
                 f"Check that topic {self._store.topic} has enough in-sync replicas, and retry.",
             ) from None
 
-    async def _read(
-        self, query: Callable[[State, Results], T], results: Results, *, cached: bool = False, is_write: bool = False
-    ) -> T:
+    async def _read(self, query: Callable[[State, Results], T], results: Results, *, cached: bool = False) -> T:
         is_current = False
         if not cached or self._clock.monotonic() - self._store.caught_up_at > CACHED_MAX_AGE_S:
             is_current = await self._try_catch_up(CACHED_WAIT_S if cached else CATCH_UP_WAIT_S)
-        if is_write and not is_current and not self._store.is_unavailable:
-            is_current = await self._try_catch_up(STALL_WAIT_S)
         try:
             return await self._evaluate(query, results)
         except (RegistryError, InvalidSchemaError):

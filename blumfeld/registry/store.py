@@ -29,7 +29,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from blumfeld.client.admin.configs import ConfigResourceType, Configs
 from blumfeld.client.cluster import MAX_RETRY_S, RETRY_S
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
-from blumfeld.client.errors import ClientError, NoBroker, NodeConnectionError, RequestFailed, TimedOut, check
+from blumfeld.client.errors import ClientError, NoBroker, NodeConnectionError, RequestFailed, check
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.config.replication_targets import TARGET_FACTOR, TARGET_MIN_ISR
 from blumfeld.env.shielding import shield
@@ -116,8 +116,6 @@ class Store:
         self.state = State(default_level)
         self.caught_up_at = float("-inf")
         """The monotonic time at which the last successful read started."""
-        self.is_unavailable = False
-        """Whether the last attempt to read the topic failed for a reason other than a timeout."""
         self._cluster = cluster
         self._keeps_ids = keeps_ids
         self._consumer = Consumer(cluster, read_committed=True)
@@ -224,18 +222,9 @@ class Store:
 
     async def _read(self, number: int) -> None:
         started_at = self._cluster.env.clock.monotonic()
-        await self._cluster.retry(self._attempt_read)
+        await self._cluster.retry(self._read_to_end)
         self._is_log_gone = False
         self._last_successful_read, self.caught_up_at = number, started_at
-
-    async def _attempt_read(self) -> None:
-        try:
-            await self._read_to_end()
-        except (ClientError, NodeConnectionError) as error:
-            timed_out = error.timed_out if isinstance(error, NoBroker) else isinstance(error, TimedOut)
-            self.is_unavailable = not timed_out
-            raise
-        self.is_unavailable = False
 
     async def _read_to_end(self) -> None:
         topic = await self._describe_or_create()

@@ -90,32 +90,3 @@ async def test_request_body_must_arrive_within_ten_seconds(world: World) -> None
                 "/config", content=body(delay_s), headers={"content-type": "application/json"}
             )
             assert response.status_code == status
-
-
-@pytest.mark.parametrize(("before_s", "during_s"), [(0, 4), (0, 8), (40, 8)])
-@simulated(brokers=1)
-async def test_registration_during_a_stall_sees_the_deletion_by_another_instance(
-    world: World, before_s: int, during_s: int
-) -> None:
-    broker = world.brokers[1].host
-    async with registry_of(world) as api, registry_of(world, "other") as other:
-        await api.register("a", '"int"')
-        await other.ok("DELETE /subjects/a")
-        broker.pause()
-        await api.ok("GET /subjects")  # leaves a read of the topic, which times out in the longest stall
-        await asyncio.sleep(before_s)
-        asyncio.get_running_loop().call_later(during_s, broker.resume)
-        await api.register("a", '"int"')
-        await asyncio.sleep(during_s)
-        assert await other.ok("GET /subjects") == ["a"]
-
-
-@simulated(brokers=1)
-async def test_serializer_gets_the_id_of_a_known_schema_during_an_outage(world: World) -> None:
-    async with registry_of(world) as api:
-        known = await api.register("a", '"int"')
-        world.brokers[1].host.pause()
-        assert await timed(api.register("a", '"int"')) == (known, about(9))
-        world.brokers[1].host.resume()
-        world.brokers[1].kill()
-        assert await timed(api.register("a", '"int"')) == (known, about(3))
