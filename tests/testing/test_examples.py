@@ -30,8 +30,8 @@ def test_readme_examples_run_as_printed() -> None:
     command = in_network_namespace(sys.executable, "-m", "tests.testing.examples", str(page))
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=PATIENCE_S * 2)
     assert done.returncode == 0, done.stdout + done.stderr
-    assert list(named_files(page)) == ["kitchen.py", "pyproject.toml", "test_kitchen.py"]
-    assert "\n2 passed in " in done.stdout, done.stdout
+    assert list(named_files(page)) == ["test_greeting.py", "kitchen.py", "pyproject.toml", "test_kitchen.py"]
+    assert "\n3 passed in " in done.stdout, done.stdout
 
 
 @pytest.fixture
@@ -68,11 +68,13 @@ def test_an_order_is_sent(kafka):
 
 
 @pytest.mark.slow
-def test_readme_recipe_for_an_address_that_is_read_at_import(
+def test_recipe_for_an_address_that_is_read_at_import(
     tmp_path: Path, reader_environment: dict[str, str]
 ) -> None:
     page = ROOT / "README.md"
-    settings = re.findall(r"blumfeld_(?:env|broker) = \[.*?\]", page.read_text(encoding="utf-8"))
+    guide = (GUIDES / "testing-services.md").read_text(encoding="utf-8")
+    section = guide.partition("## Code that tests import")[2].partition("\n## ")[0]
+    settings = re.findall(r"blumfeld_(?:env|broker) = \[.*?\]", section)
     files = named_files(page) | {"shop.py": IMPORTED_APPLICATION, "test_shop.py": TEST_OF_IMPORTED_APPLICATION}
     files["pyproject.toml"] += "\n".join(settings)
     files["test_kitchen.py"] = files["test_kitchen.py"].replace("@pytest.mark.kafka(brokers=3)\n", "")
@@ -83,7 +85,7 @@ def test_readme_recipe_for_an_address_that_is_read_at_import(
     done = subprocess.run(
         command, cwd=tmp_path, env=reader_environment, capture_output=True, text=True, timeout=PATIENCE_S
     )
-    assert "\n3 passed in " in done.stdout, done.stdout + done.stderr
+    assert "\n4 passed in " in done.stdout, done.stdout + done.stderr
     assert "Kafka notes" not in done.stdout, done.stdout
 
 
