@@ -1,7 +1,6 @@
 """DescribeConfigs, versions 1–4: describe topic, broker, group and client metrics configs (KIP-226, KIP-569).
 
-A broker describes only its own configs and loggers (KIP-412). Properties that exist only in Apache Kafka are not
-listed.
+A broker describes only its own configs and loggers (KIP-412).
 """
 
 from __future__ import annotations
