@@ -211,6 +211,7 @@ async def test_incomplete_frame_counts_as_idle(scenes: list[ListenerHarness]) ->
     await until(lambda: scene.listener.connections == 0)
 
 
+@pytest.mark.slow
 async def test_client_that_reads_no_responses_counts_as_idle(scenes: list[ListenerHarness]) -> None:
     scene = await opened(scenes, connections_max_idle_ms="200")
     scene.groups = [ListGroupsResponse.Group(group_id="g" * 1000, protocol_type="consumer")] * 100

@@ -54,6 +54,7 @@ def test_the_main_help_groups_the_commands_without_importing_them():
     assert not {module for module, _ in COMMANDS.values()} & set(output.splitlines()[-1].split())
 
 
+@pytest.mark.slow
 def test_every_command_has_an_example_that_parses(commands, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("data/1/orders-0").mkdir(parents=True)
@@ -89,6 +90,7 @@ def test_run_shows_its_own_defaults(commands):
     assert "9092" in default("blumfeld up", "port")
 
 
+@pytest.mark.slow
 def test_install_hints_name_the_libraries_of_an_extra():
     """Blumfeld is not on PyPI, so a hint must not install `blumfeld[extra]` or depend on a checkout."""
     project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]

@@ -204,6 +204,7 @@ def test_what_a_user_may_not_see_is_not_called_absent(shared, user, line):
     check(shared.run_as(user, line), UNCHANGING[user][line])
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize("line", ["groups", "transactions", "brokers list", "elect-leaders --all", "decommission 2"])
 def test_a_user_with_all_rights_gets_no_warning(shared, line):
     result = shared.run_as(ADMIN, line)
@@ -211,6 +212,7 @@ def test_a_user_with_all_rights_gets_no_warning(shared, line):
     assert "Warning" not in result.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("may_describe_cluster", [True, False])
 def test_a_user_from_whom_nothing_is_hidden_reads_nothing_about_rights(cluster, may_describe_cluster):
     cluster.universe.run(create_streams_group(cluster.client, "idle", []))
@@ -237,7 +239,7 @@ def test_a_user_from_whom_nothing_is_hidden_reads_nothing_about_rights(cluster, 
             assert text not in result.out + result.err, line
 
 
-@pytest.mark.quick_sample(one_in=4)
+@pytest.mark.slow
 @pytest.mark.parametrize("line", PARTIAL_CHANGES)
 def test_a_change_that_is_denied_in_part_names_what_it_has_changed(cluster, line):
     check(cluster.run_as(OPERATOR, line), fails("AUTHORIZATION_FAILED", PARTIAL_CHANGES[line]))
@@ -248,6 +250,7 @@ def test_a_kafka_tool_prints_a_denial_to_standard_output(shared, line):
     assert "GROUP_AUTHORIZATION_FAILED" in shared.run_as(OPERATOR, line).out
 
 
+@pytest.mark.slow
 def test_a_kafka_tool_names_its_changes_on_standard_error(cluster):
     result = cluster.run_as(OPERATOR, "kafka-topics --delete --topic pay,shared")
     (error,) = result.out.splitlines()
@@ -255,6 +258,7 @@ def test_a_kafka_tool_names_its_changes_on_standard_error(cluster):
     assert "Already deleted: pay." in result.err
 
 
+@pytest.mark.slow
 def test_the_assignment_of_a_classic_group_shows_whether_offsets_are_hidden(cluster):
     cluster.join("pay-app", "pay", "hr")
     cluster.join("pay-fresh", "pay")
@@ -313,6 +317,7 @@ def test_a_registry_with_a_forbidden_topic_is_not_called_foreign(shared):
         shared.universe.run(compare(), on=OPERATOR)
 
 
+@pytest.mark.slow
 def test_an_abort_that_could_not_search_every_partition_fails():
     with limited_rights(HANGING_AFTER_MS) as cluster:
         result = cluster.run_as(OPERATOR, "transactions $producer --abort")
@@ -329,6 +334,7 @@ def test_a_change_with_two_steps_names_the_first(cluster):
     check(result, fails("Already set the throttle of: broker 1, broker 2."))
 
 
+@pytest.mark.slow
 def test_a_clone_names_the_topics_that_it_omits_or_has_created(cluster):
     cluster.run_as(ADMIN, "topics delete shared")
     check(cluster.run_as(OPERATOR, "clone $servers --save seed.json"), succeeds(OMITS_HR))
@@ -338,6 +344,7 @@ def test_a_clone_names_the_topics_that_it_omits_or_has_created(cluster):
         cluster.universe.run(apply_seed(client, seed), on=DEVELOPER)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("age_ms", "is_id_denied", "state", "is_aborted"),
     [
@@ -367,6 +374,7 @@ def test_decommission_moves_what_it_can_see_and_fails(cluster):
     check(cluster.run_as(OPERATOR, "decommission 2 --execute"), succeeds("holds no replicas now"))
 
 
+@pytest.mark.slow
 def test_decommission_warns_that_it_cannot_check_a_stopped_broker(cluster):
     cluster.cluster.nodes[1].kill()
     cluster.universe.run(asyncio.sleep(FAILOVER_S))

@@ -43,7 +43,6 @@ from tests.helpers.outages import (
     NO_COORDINATOR,
     NO_LEADER,
     STATES,
-    TIERED_STATES,
     outage,
 )
 
@@ -128,6 +127,8 @@ REPORTS = {
     "kafka-console-consumer --topic notes --from-beginning --max-messages 10": offline(warns("notes-1")),
 }
 """The gaps of each command line, by state. In every other state, its answer is complete."""
+QUICK_RETRY = (NO_LEADER, "groups worker --dead-letters")
+"""The one report whose retries `make test` runs."""
 UNCHANGED = ("acls list", "kafka-acls --list", "doctor", "kafka-metadata-quorum describe --status")
 """Commands that print nothing by halves. A test below has their exit codes."""
 NOT_REPORTS = {
@@ -161,8 +162,16 @@ def _subcommands(name):
     return getattr(import_module(COMMANDS[name][0]).command, "commands", {}) if name in COMMANDS else {}
 
 
-@pytest.mark.parametrize("line", REPORTS)
-@pytest.mark.parametrize("state", TIERED_STATES)
+def report_cases():
+    """Yield each state with each line. Retries and elections that cannot succeed take long to simulate."""
+    for state in STATES:
+        for line, gaps in REPORTS.items():
+            retries = state in gaps and (gaps[state].code != 0 or line.startswith("kafka-get-offsets"))
+            is_slow = state == NO_CONTROLLER or (retries and (state, line) != QUICK_RETRY)
+            yield pytest.param(state, line, marks=pytest.mark.slow if is_slow else ())
+
+
+@pytest.mark.parametrize(("state", "line"), list(report_cases()))
 def test_a_report_is_complete_at_once_or_names_its_gaps(clusters, state, line):
     done, gap = clusters(state).run(line), REPORTS[line].get(state)
     assert "being elected" not in done.err
@@ -188,6 +197,7 @@ def test_checks_and_missing_names_keep_their_exit_codes(clusters, state):
         assert "does not exist" in done.err or "no such topic" in done.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["topics", "brokers"])
 def test_a_missing_name_is_not_a_gap(clusters, kind):
     done = clusters(DELETED_TOPIC).run(f"kafka-configs --describe --all --entity-type {kind} --entity-name 9")
@@ -214,6 +224,7 @@ def test_kafka_configs_calls_a_name_missing_only_if_no_gap_can_hide_it(clusters,
     assert (done.code, done.out) == (0, missing if is_missing else f"Dynamic configs for {kind[:-1]} {name} are:\n")
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize(
     ("state", "expected"),
     [
@@ -263,6 +274,7 @@ def test_a_lookup_that_only_adds_a_detail_is_not_retried(clusters, line, seconds
     assert round(clusters(NO_LEADER).run(line, terminal=True).seconds) == seconds
 
 
+@pytest.mark.slow
 def test_each_format_has_its_own_mark_for_an_unknown_number(clusters):
     run = clusters(NO_LEADER).run
     rows = json.loads(run("groups reader --json").out)
@@ -297,6 +309,7 @@ def test_the_lag_of_a_share_group_is_unknown_only_with_a_gap(clusters, monkeypat
     assert (done.code, "notes-0" in done.err) == (0, "unknown" in expected)
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(
     ("group", "queue", "heading"),
     [
@@ -317,6 +330,7 @@ def test_only_the_table_of_offsets_depends_on_the_offsets(clusters, monkeypatch,
     assert clusters(DELETED_TOPIC).run(f"kafka-consumer-groups --describe --group reader {option}").code == code
 
 
+@pytest.mark.slow
 def test_kafka_configs_omits_only_the_resource_that_it_cannot_read(clusters, monkeypatch):
     cluster, describe = clusters(DELETED_TOPIC), Configs.describe
 
@@ -330,6 +344,7 @@ def test_kafka_configs_omits_only_the_resource_that_it_cannot_read(clusters, mon
     assert (done.code, re.findall(r"for broker (\d)", done.out), "broker 2" in done.err) == (1, ["1", "3"], True)
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("has_failed", [False, True])
 def test_an_empty_table_says_whether_the_offsets_could_be_read(clusters, monkeypatch, has_failed):
     failure = RequestFailed(ErrorCode.COORDINATOR_NOT_AVAILABLE, "group worker") if has_failed else None
@@ -338,6 +353,7 @@ def test_an_empty_table_says_whether_the_offsets_could_be_read(clusters, monkeyp
     assert (done.code, "has not consumed" in done.out + done.err) == (has_failed, not has_failed)
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize("line", ["groups", "groups reader", "groups worker", "topics", "describe notes"])
 def test_a_terminal_shows_the_gap_too(clusters, line):
     done = clusters(NO_LEADER).run(line, terminal=True)
@@ -345,6 +361,7 @@ def test_a_terminal_shows_the_gap_too(clusters, line):
     assert "notes-1" in done.err
 
 
+@pytest.mark.slow
 def test_a_missing_coordinator_gives_no_verdict(clusters):
     cluster = clusters(NO_COORDINATOR)
     assert "does not exist" not in cluster.run("groups billing-3").err
@@ -411,6 +428,7 @@ def test_gaps_survive_a_closed_stream_and_stay_out_of_the_report(clusters, capsy
     assert (out, "no leader" in err) == ("", closed == "stdout")
 
 
+@pytest.mark.slow
 def test_exports_resets_and_the_test_kit_are_all_or_nothing(clusters):
     cluster = clusters(NO_LEADER)
     for line in ("consume notes --from-start", "groups reader --reset --to-earliest --execute"):
@@ -444,6 +462,7 @@ def test_the_first_connection_and_timeout_keep_their_limits(clusters):
         assert "no broker could be reached" in done.out + done.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_paused", [False, True])
 def test_a_report_outlasts_a_failover(is_paused):
     with outage(HEALTHY) as cluster:
@@ -481,6 +500,7 @@ def test_the_console_consumer_reads_a_partition_when_it_returns(options, count):
         assert done.out.split() == [*["x"] * 20, "open", "new"][-count:]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("group", ["", "--group printers"])
 def test_the_console_consumer_reads_past_a_dead_leader_and_a_missing_one(group):
     with outage(HEALTHY) as cluster:

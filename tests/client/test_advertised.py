@@ -95,6 +95,7 @@ CHANGES = {
 }
 
 
+@pytest.mark.quick_sample(one_in=7)
 @pytest.mark.parametrize("name", CHANGES)
 def test_another_cluster_is_not_changed(world, sent, name):
     async def main():
@@ -108,6 +109,7 @@ def test_another_cluster_is_not_changed(world, sent, name):
     assert received <= {ApiKey.API_VERSIONS, ApiKey.METADATA, ApiKey.LIST_OFFSETS, ApiKey.DESCRIBE_CONFIGS}
 
 
+@pytest.mark.slow
 def test_reads_warn_once_and_never_make_the_other_cluster_the_default(world):
     async def main():
         named, client = await world.start_misdirected(), world.client(NAMED)
@@ -120,6 +122,7 @@ def test_reads_warn_once_and_never_make_the_other_cluster_the_default(world):
     assert ["results can come from that cluster" in each for each in world.warnings] == [True]
 
 
+@pytest.mark.slow
 def test_the_check_follows_the_cluster_at_the_bootstrap_server(world):
     async def main():
         first = await world.start("named")
@@ -135,6 +138,7 @@ def test_the_check_follows_the_cluster_at_the_bootstrap_server(world):
     assert not world.warnings
 
 
+@pytest.mark.slow
 def test_every_new_connection_is_checked(world):
     async def main():
         cluster = SimulatedCluster(world.universe, brokers=3, properties=PROPERTIES)

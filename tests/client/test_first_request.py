@@ -56,6 +56,7 @@ def broker():
     universe.close()
 
 
+@pytest.mark.quick_sample(one_in=9)
 @each_caller
 @pytest.mark.parametrize("servers", [BROKER, f"{BROKER},{CLOSED_PORT}", f"{CLOSED_PORT},{BROKER}"])
 @pytest.mark.parametrize("fault", [OneBroker.stall, OneBroker.disconnect])
@@ -64,6 +65,7 @@ def test_timeout_is_retried(broker, succeeds, fault, servers):
     assert succeeds(broker, servers)
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("command", ["acls", "features", "quorum", "schemas list"])
 def test_other_commands_retry_only_a_timeout(broker, command):
     healthy = broker.run(command, servers=BROKER)
@@ -80,6 +82,7 @@ def test_retries_end(broker, succeeds):
     assert not succeeds(broker, BROKER)
 
 
+@pytest.mark.quick_sample(one_in=4)
 @each_caller
 @pytest.mark.parametrize("servers", [CLOSED_PORT, "unknown-host:9092"])
 def test_wrong_address_is_not_retried(broker, succeeds, servers):

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from blumfeld.client.admin.gaps import Gaps
 from blumfeld.client.admin.group_offsets import GroupOffsets, OffsetReset
 from blumfeld.client.admin.group_report import GroupReport
@@ -14,6 +16,7 @@ from blumfeld.protocol.messages.join_group import JoinGroupRequest
 from blumfeld.testing.simulation import World, simulated
 
 
+@pytest.mark.slow
 @simulated(brokers=1, limit_s=60, config={"offsets.topic.num.partitions": "1"})
 async def test_a_member_that_joins_after_the_listing_sets_the_protocol_type(world: World, monkeypatch) -> None:
     cluster = ClusterClient(world.universe.host("admin").env(), world.bootstrap_servers)

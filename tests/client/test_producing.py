@@ -53,6 +53,7 @@ def assert_log_matches_outcomes(records: list[Consumed], outcomes: list[Outcome]
             assert number not in values
 
 
+@pytest.mark.slow
 @simulated(brokers=1)
 async def test_records_with_the_same_key_stay_in_order(world: World) -> None:
     cluster = client_of(world)
@@ -105,6 +106,7 @@ async def test_leader_failure_causes_no_loss_or_duplicates(world: World, how: st
     await producer.close()
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize(
     ("paused_before", "status"),
     [("any_broker", DeliveryStatus.REJECTED), ("broker", DeliveryStatus.UNKNOWN)],
@@ -144,6 +146,7 @@ async def test_delivery_timeout_completes_futures_and_the_producer_recovers(
     await producer.close()
 
 
+@pytest.mark.slow
 @simulated(brokers=1)
 async def test_rejected_record_does_not_affect_other_records(world: World) -> None:
     cluster = client_of(world)
@@ -162,6 +165,7 @@ async def test_rejected_record_does_not_affect_other_records(world: World) -> No
     await producer.close()
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("message", [Message(b"x", timestamp=1 << 80), Message("text")])  # type: ignore[arg-type]
 @simulated(brokers=1)
 async def test_unencodable_record_is_rejected_immediately(world: World, message: Message) -> None:
@@ -228,6 +232,7 @@ async def test_keys_and_values_may_be_any_buffer(world: World) -> None:
     await cluster.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("replicas", "cause"), [(2, "NOT_ENOUGH_REPLICAS"), (1, "LEADER_NOT_AVAILABLE")])
 @simulated(brokers=3)
 async def test_a_delivery_timeout_names_the_error_that_was_retried(world: World, replicas: int, cause: str) -> None:

@@ -165,12 +165,14 @@ def plain_create(client, name, timeout_ms):
 # --- A slow controller ---
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("seconds", [3, 8])
 def test_heartbeat_timeout_does_not_repeat_a_forwarded_request(remote, seconds):
     remote.run(plain_create(remote.client, "first", 30_000))
     assert remote.error_of(plain_create(remote.client, "new", 30_000), remote.pause_controller(seconds)) is None
 
 
+@pytest.mark.slow
 def test_timeout_of_one_client_does_not_repeat_the_request_of_another(remote):
     remote.run(plain_create(remote.client, "first", 30_000))
     patient, hasty, _ = remote.together(
@@ -182,12 +184,14 @@ def test_timeout_of_one_client_does_not_repeat_the_request_of_another(remote):
     assert hasty == ErrorCode.REQUEST_TIMED_OUT
 
 
+@pytest.mark.slow
 def test_first_forwarded_request_is_sent_despite_a_timeout_of_0(remote):
     remote.universe.network.slow("kafka-1", "kafka-3", 0.05)
     remote.together(plain_create(remote.client, "new", 0))
     assert "new" in remote.topics()
 
 
+@pytest.mark.slow
 def test_silent_forwarding_connection_is_closed_and_replaced(remote):
     remote.run(plain_create(remote.client, "first", 30_000))
     connection = remote.nodes[1].node._channel._forwarding_client
@@ -199,6 +203,7 @@ def test_silent_forwarding_connection_is_closed_and_replaced(remote):
 # --- Repeated requests ---
 
 
+@pytest.mark.quick_sample(one_in=6)
 @each_change
 @pytest.mark.parametrize("end", ["pause", "kill"])
 def test_change_that_an_election_repeats_succeeds(api, end):
@@ -207,12 +212,14 @@ def test_change_that_an_election_repeats_succeeds(api, end):
         assert scene.topics() == AFTER[api]
 
 
+@pytest.mark.slow
 def test_deletion_succeeds_if_the_broker_does_not_report_the_repetition(without_notes):
     with started(controllers=3) as scene:
         assert scene.error_of(scene.client.delete_topic("old"), scene.lose_response_in_election("pause")) is None
         assert scene.topics() == {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_notes", [True, False])
 def test_election_does_not_delete_a_recreated_topic(has_notes, request):
     if not has_notes:
@@ -225,6 +232,7 @@ def test_election_does_not_delete_a_recreated_topic(has_notes, request):
         assert scene.topics() == {"old": 5}
 
 
+@pytest.mark.quick_sample(one_in=9)
 @each_change
 @each_loss
 def test_lost_response_changes_neither_a_success_nor_a_conflict(scene, api, loss):
@@ -241,6 +249,7 @@ def test_lost_response_does_not_delete_a_recreated_topic(scene):
     assert scene.topics() == {"old": 5}
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(
     ("api", "rival"),
     [
@@ -259,6 +268,7 @@ def test_different_change_of_another_client_is_no_success(scene, api, rival):
     assert scene.error_of(CHANGES[api](scene.client), later()) == CONFLICTS[api]
 
 
+@pytest.mark.quick_sample(one_in=3)
 @each_loss
 def test_seed_survives_a_lost_response_to_a_batch(scene, loss):
     fault = scene.inject(CREATE, after=1, times=1, **loss)  # the first request only validates
@@ -270,18 +280,21 @@ def test_seed_survives_a_lost_response_to_a_batch(scene, loss):
 # --- Real conflicts and injected errors ---
 
 
+@pytest.mark.quick_sample(one_in=3)
 @each_change
 def test_one_of_two_racing_clients_fails(remote, api):
     codes = remote.together(CHANGES[api](remote.client), CHANGES[api](remote.other))
     assert set(codes) == {None, CONFLICTS[api]}
 
 
+@pytest.mark.quick_sample(one_in=3)
 @each_change
 def test_one_of_two_racing_clients_fails_behind_a_slow_controller(remote, api):
     *codes, _ = remote.together(CHANGES[api](remote.client), CHANGES[api](remote.other), remote.pause_controller(3))
     assert set(codes) == {None, CONFLICTS[api]}
 
 
+@pytest.mark.quick_sample(one_in=9)
 @pytest.mark.parametrize("delay_s", [0, 3])
 @pytest.mark.parametrize(
     ("api", "code"),
@@ -298,6 +311,7 @@ def test_injected_error_reaches_the_caller(scene, api, code, delay_s):
     assert scene.topics() == BEFORE
 
 
+@pytest.mark.quick_sample(one_in=6)
 @each_change
 @pytest.mark.parametrize("code", [ErrorCode.POLICY_VIOLATION, ErrorCode.REQUEST_TIMED_OUT], ids=lambda code: code.name)
 def test_injected_error_reaches_the_caller_although_the_change_is_applied(scene, api, code):
@@ -326,6 +340,7 @@ def test_loser_of_two_deletions_spares_the_next_topic(scene):
     assert scene.topics() == {"old": 5}
 
 
+@pytest.mark.quick_sample(one_in=3)
 @each_change
 def test_retriable_error_is_retried(scene, api):
     fault = scene.inject(api, error=ErrorCode.NOT_CONTROLLER, times=2)
@@ -334,6 +349,7 @@ def test_retriable_error_is_retried(scene, api):
     assert scene.topics() == AFTER[api]
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("name", ["", "a b", "x" * 300], ids=["empty", "space", "long"])
 def test_invalid_name_gets_the_error_of_the_controller(scene, name):
     assert scene.error_of(scene.client.create_topic(name)) == ErrorCode.INVALID_TOPIC_EXCEPTION
@@ -343,6 +359,7 @@ def test_invalid_name_gets_the_error_of_the_controller(scene, name):
 # --- Outdated metadata, limited rights and old brokers ---
 
 
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize("lag_s", [0.1, 3])
 @pytest.mark.parametrize("history", ["created", "deleted", "recreated"])
 def test_deletion_through_a_lagging_broker_follows_the_controller(remote, history, lag_s):
@@ -370,6 +387,7 @@ def test_recreated_topic_is_deleted_although_the_broker_keeps_the_old_id(scene):
     assert scene.topics() == {}
 
 
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize(
     ("api", "rights", "expected"),
     [
@@ -405,6 +423,7 @@ def without_ids(monkeypatch):
     )
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("loss", [{}, *LOST_RESPONSES.values()], ids=["none", *LOST_RESPONSES])
 def test_old_broker_deletes_by_name(without_ids, scene, loss):
     scene.inject(DELETE, times=1, **loss)
@@ -418,12 +437,14 @@ def test_deletion_by_name_is_not_sent_again(without_ids, scene):
     assert scene.topics() == {"old": 5}
 
 
+@pytest.mark.quick_sample(one_in=3)
 @each_change
 def test_error_for_all_apis_is_not_used_up_by_the_metadata_request(scene, api):
     scene.inject(None, error=ErrorCode.POLICY_VIOLATION, topic="new" if api is CREATE else "old", times=1)
     assert scene.error_of(CHANGES[api](scene.client)) == ErrorCode.POLICY_VIOLATION
 
 
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize("names", [None, ["old"]])
 @pytest.mark.parametrize("selection", [{}, {"topic": "old"}, {"topic": "old", "partition": 0}])
 def test_error_for_the_metadata_api_reaches_the_client(scene, names, selection):

@@ -91,12 +91,14 @@ def test_each_rule_alone_decides_a_case(scope: str) -> None:
     assert [rule for rule in ORDERS[scope] + (RULES if scope == "broker" else []) if rule not in deciding] == []
 
 
+@pytest.mark.slow
 def test_a_broker_property_is_limited_to_its_range() -> None:
     assert_as_modelled(
         (case, passes(lambda case=case: check_rules(config_of(case.broker)))) for case in range_cases("broker")
     )
 
 
+@pytest.mark.slow
 def test_a_broker_starts_only_if_the_rules_between_properties_hold() -> None:
     def starts(case: Case) -> bool:
         settings = tuple(f"{name}={value}" for name, value in case.broker.items())
@@ -115,6 +117,7 @@ def dynamic_changes() -> Iterator[tuple[Case, Config, dict[str, str]]]:
                 yield case, config_of(static), texts({name: case.broker[name] for name in changed})
 
 
+@pytest.mark.slow
 def test_a_dynamic_broker_config_is_accepted_and_applied_only_within_the_limits() -> None:
     accepted, applied = [], []
     for number, (case, static, changed) in enumerate(dynamic_changes()):
@@ -125,6 +128,7 @@ def test_a_dynamic_broker_config_is_accepted_and_applied_only_within_the_limits(
     assert_as_modelled(applied)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scope", RESOURCE_TYPES)
 def test_a_topic_or_group_config_is_changed_only_within_the_limits(scope: str) -> None:
     results = []

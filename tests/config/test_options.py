@@ -51,6 +51,7 @@ def test_descriptions_are_single_line_sentences() -> None:
             assert "|" not in row.text
 
 
+@pytest.mark.slow
 def test_effect_flag_matches_whether_the_source_reads_the_option() -> None:
     package = Path(__file__).parents[2] / "blumfeld"
     skipped = ("rules.py", "client_config.py")  # client_config.py names client properties.

@@ -47,6 +47,7 @@ async def test_unresponsive_control_port_delays_only_the_first_request(monkeypat
     assert http_request.call_count == 1
 
 
+@pytest.mark.slow
 async def test_large_responses_and_slow_steps_succeed(monkeypatch: pytest.MonkeyPatch) -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")

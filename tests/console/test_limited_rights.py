@@ -130,6 +130,7 @@ def test_every_route_has_a_row():
     assert missing == set(" ".join(WITHOUT_ROWS.values()).split()), "add a row, or a reason to WITHOUT_ROWS"
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("user", TABLE)
 def test_a_page_names_what_the_user_may_not_see_or_do(user):
     async def browse(console_client):
@@ -147,6 +148,7 @@ def test_a_page_names_what_the_user_may_not_see_or_do(user):
         visit(cluster, user, browse)
 
 
+@pytest.mark.slow
 def test_a_group_that_reads_a_hidden_topic_is_not_caught_up():
     with limited_rights() as cluster:
         cluster.universe.run(GroupOffsets(cluster.client, "pay-live", "").reset([OffsetReset("pay", 0, -1, 10, 0)]))
@@ -160,6 +162,7 @@ def test_a_group_that_reads_a_hidden_topic_is_not_caught_up():
         assert rows[group]["members"] == "–"
 
 
+@pytest.mark.slow
 def test_a_classic_group_that_reads_a_hidden_topic_is_not_caught_up():
     async def browse(console_client):
         listing = await console_client.get("/groups")
@@ -177,6 +180,7 @@ def test_a_classic_group_that_reads_a_hidden_topic_is_not_caught_up():
         visit(cluster, OPERATOR, browse)
 
 
+@pytest.mark.slow
 def test_without_an_authorizer_no_offsets_are_hidden():
     async def browse():
         await join(cluster.client, "idle", ["missing"])
@@ -189,6 +193,7 @@ def test_without_an_authorizer_no_offsets_are_hidden():
         assert cluster.universe.run(browse())["idle"] == "caught up"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_old", [False, True])
 def test_a_transaction_with_a_hidden_id_has_a_command_instead_of_a_button(is_old):
     async def browse(console_client):

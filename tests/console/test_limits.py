@@ -61,6 +61,7 @@ async def keep_viewing(console_client: ConsoleClient, seconds: int) -> None:
         await asyncio.sleep(1)
 
 
+@pytest.mark.slow
 @simulated(brokers=1)
 async def test_first_page_of_a_new_console_lists_the_topics(world: World) -> None:
     await world.topic("orders")
@@ -68,6 +69,7 @@ async def test_first_page_of_a_new_console_lists_the_topics(world: World) -> Non
         assert column(await console_client.get("/topics"), "topic") == ["orders"]
 
 
+@pytest.mark.slow
 @simulated(brokers=1)
 async def test_first_page_does_not_wait_for_a_stalled_broker(world: World) -> None:
     await world.topic("orders")
@@ -94,6 +96,7 @@ async def test_page_after_an_idle_period_shows_fresh_data(world: World) -> None:
         assert column(await console_client.get("/topics"), "topic") == ["orders", "payments"]
 
 
+@pytest.mark.slow
 @simulated(brokers=1)
 async def test_details_are_cached_for_three_seconds(world: World) -> None:
     async def records() -> list[str]:
@@ -109,6 +112,7 @@ async def test_details_are_cached_for_three_seconds(world: World) -> None:
         assert await records() == ["1"]
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("step", ["_apply_metadata", "_refresh_offsets"])
 @simulated(brokers=1)
 async def test_one_stall_does_not_postpone_later_refreshes(
@@ -120,6 +124,7 @@ async def test_one_stall_does_not_postpone_later_refreshes(
     assert [later - earlier for earlier, later in pairwise(times[:5])] == [about(4), about(4), about(3 + 4), about(4)]
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("step", ["_apply_metadata", "_refresh_offsets"])
 @simulated(brokers=1)
 async def test_data_that_is_always_slow_is_cached_ten_times_as_long(
@@ -133,6 +138,7 @@ async def test_data_that_is_always_slow_is_cached_ten_times_as_long(
     assert all(1 + 10 <= interval < 1 + 10 + 4 for interval in intervals), intervals
 
 
+@pytest.mark.slow
 @simulated(brokers=1)
 async def test_offsets_that_take_over_three_seconds_are_reported_as_missing(
     world: World, monkeypatch: pytest.MonkeyPatch

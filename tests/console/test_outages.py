@@ -93,6 +93,7 @@ def test_every_page_is_classified():
         assert is_tested or route.path in exempt, f"add {route.path} to GAPS or NOT_REPORTS"
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("state", TIERED_STATES)
 def test_a_page_is_complete_or_names_its_gaps(state):
     async def browse(console_client):
@@ -108,6 +109,7 @@ def test_a_page_is_complete_or_names_its_gaps(state):
         visit(cluster, browse)
 
 
+@pytest.mark.slow
 def test_a_lag_that_was_known_becomes_unknown():
     async def lags(console_client):
         rows = (await console_client.get("/groups")).rows()
@@ -133,6 +135,7 @@ def test_a_lag_that_was_known_becomes_unknown():
         visit(cluster, browse)
 
 
+@pytest.mark.slow
 def test_a_missing_coordinator_gives_no_verdict():
     async def browse(console_client):
         page = await console_client.get("/groups/group?id=billing-3")
@@ -148,6 +151,7 @@ def test_a_missing_coordinator_gives_no_verdict():
         visit(cluster, browse)
 
 
+@pytest.mark.slow
 def test_a_dead_broker_is_not_online_without_a_controller():
     with outage(NO_CONTROLLER) as cluster:
         page = visit(cluster, lambda console_client: console_client.get("/brokers"))
@@ -155,6 +159,7 @@ def test_a_dead_broker_is_not_online_without_a_controller():
     assert "broker 2 does not respond" in page.text
 
 
+@pytest.mark.slow
 def test_the_status_line_says_how_many_partitions_are_internal():
     with outage(NO_COORDINATOR) as cluster:
         page = visit(cluster, lambda console_client: console_client.get("/topics"))

@@ -40,6 +40,7 @@ def positions(world, **options):
     return [sorted(found.positions) for found in client_activity.connections(world.controls, **options)]
 
 
+@pytest.mark.quick_sample(one_in=9)
 @pytest.mark.parametrize("version", [4, 12, 16])
 @pytest.mark.parametrize(("offset", "expected"), [(0, [("orders", 0)]), (1, [("orders", 0)]), (2, [])])
 def test_a_fetch_has_a_position_unless_its_offset_is_out_of_range(world, version, offset, expected):
@@ -48,6 +49,7 @@ def test_a_fetch_has_a_position_unless_its_offset_is_out_of_range(world, version
     assert positions(world) == [expected]
 
 
+@pytest.mark.slow
 def test_a_session_keeps_its_positions_until_an_error_or_the_end_of_the_topic(world):
     client = world.connect()
     session_id = client.fetch(0, session_epoch=0).session_id
@@ -63,6 +65,7 @@ def test_a_session_keeps_its_positions_until_an_error_or_the_end_of_the_topic(wo
     assert positions(world) == [[]]
 
 
+@pytest.mark.slow
 def test_a_share_fetch_has_a_position_once_the_start_offset_is_chosen(world):
     client = world.connect()
     client.send(*JOINS["share"])
@@ -75,6 +78,7 @@ def test_a_share_fetch_has_a_position_once_the_start_offset_is_chosen(world):
     assert positions(world) == [[("orders", 0)]]
 
 
+@pytest.mark.slow
 def test_a_mark_separates_connections_also_across_a_restart(world):
     world.connect("earlier").fetch(0)
     mark = client_activity.start_tracking(world.controls)
@@ -103,6 +107,7 @@ def test_only_applications_count_as_clients_and_a_silent_broker_is_unknown(world
     assert client_activity.has_had_clients(with_silent) is True
 
 
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize("kind", JOINS)
 def test_a_member_is_removed_only_after_its_client_has_disconnected(world, kind):
     client = world.connect()
@@ -116,6 +121,7 @@ def test_a_member_is_removed_only_after_its_client_has_disconnected(world, kind)
     assert [group.members for group in world.kafka.groups()] == [0]
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("kind", ["classic", "static"])
 def test_a_member_whose_first_join_is_waiting_is_removed_at_once(world, kind):
     world.connect("live").send(*JOINS["classic"])
@@ -127,6 +133,7 @@ def test_a_member_whose_first_join_is_waiting_is_removed_at_once(world, kind):
     assert "client ID live" in line
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("disturbance", [{"close": "request"}, {"drop": "reply"}, {"error": "NOT_COORDINATOR"}, None])
 def test_a_member_stays_while_its_client_may_reconnect(world, disturbance):
     client = world.connect()
@@ -147,6 +154,7 @@ def test_a_member_stays_while_its_client_may_reconnect(world, disturbance):
     assert client_activity.remove_departed(world.controls) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("brokers", [1, 3])
 def test_a_transaction_is_aborted_once_all_its_connections_have_closed(brokers):
     with tracked_cluster(brokers) as world:
@@ -165,6 +173,7 @@ def test_a_transaction_is_aborted_once_all_its_connections_have_closed(brokers):
         assert [found.state for found in world.kafka.transactions()] == ["CompleteAbort"]
 
 
+@pytest.mark.slow
 def test_nothing_to_remove_costs_one_request(world):
     world.connect().send(*JOINS["classic"])
     world.controls[0].calls.clear()
@@ -184,6 +193,7 @@ def test_a_member_that_no_longer_fits_into_the_table_is_kept(world, monkeypatch)
     ]
 
 
+@pytest.mark.slow
 def test_only_the_latest_clients_of_a_partition_and_a_group_are_remembered(world, monkeypatch):
     monkeypatch.setattr(client_tracker, "MAX_CLIENTS", 2)
     for client_id in "abc":

@@ -55,6 +55,7 @@ def workdir(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[DiskDire
         file.close()
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.skipif(not hasattr(os, "sendfile"), reason="requires os.sendfile")
 def test_send_to_streams_a_file_to_a_non_blocking_socket(workdir: DiskDirectory) -> None:
     file = workdir.create("0.log")
@@ -107,6 +108,7 @@ def test_cached_read_returns_the_same_bytes_or_none(workdir: DiskDirectory) -> N
         assert cached is None or bytes(cached) == bytes(file.read_at(position, size))
 
 
+@pytest.mark.quick_sample(one_in=4)
 def test_large_file_reads_back_correctly_at_any_range(workdir: DiskDirectory) -> None:
     file = workdir.create("0.log")
     data = os.urandom(_LARGE)

@@ -33,6 +33,7 @@ def test_view_is_unaffected_by_later_changes_to_the_file() -> None:
     assert bytes(view) == b"0123456789"
 
 
+@pytest.mark.slow
 def test_truncation_at_any_position_keeps_the_prefix() -> None:
     data = bytes(range(250)) * 12
     for size in range(0, 3_001, 7):

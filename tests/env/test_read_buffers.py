@@ -51,6 +51,7 @@ def test_view_has_the_requested_size() -> None:
         assert len(buffers.take(size)) == size
 
 
+@pytest.mark.slow
 @needs_counts
 def test_pool_size_is_bounded() -> None:
     buffers = ReadBuffers()

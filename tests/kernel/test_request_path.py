@@ -49,6 +49,7 @@ def test_the_list_names_existing_modules_once() -> None:
     assert [name for name in MODULES if not (PACKAGE.parent / f"{name.replace('.', '/')}.py").exists()] == []
 
 
+@pytest.mark.slow
 def test_exactly_the_compiled_modules_say_that_they_are_compiled() -> None:
     noted = {
         ".".join(file.relative_to(PACKAGE.parent).with_suffix("").parts)

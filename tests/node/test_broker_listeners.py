@@ -63,6 +63,7 @@ async def test_a_client_on_ipv6_is_given_and_counts_as_the_ipv4_address():
             assert node.broker.admission._count_by_host == {"127.0.0.1": 1}
 
 
+@pytest.mark.slow
 async def test_a_configured_ipv6_listener_keeps_its_addresses():
     async with started("listeners=PLAINTEXT://[::1]:0") as node:
         with client_of(node, "::1") as client:
@@ -79,6 +80,7 @@ async def test_an_outage_closes_and_reopens_the_ipv6_socket():
         assert listens_on_ipv6(node)
 
 
+@pytest.mark.quick_sample(one_in=7)
 @pytest.mark.parametrize(
     ("setting", "listens"),
     [
@@ -121,6 +123,7 @@ async def test_a_dynamic_limit_closes_the_ipv6_socket_while_it_exists(change):
         on_changed.assert_not_called()
 
 
+@pytest.mark.slow
 async def test_another_program_on_the_ipv6_port_gives_one_warning(caplog):
     port = ports.free_port("127.0.0.1")
     with socket.create_server(("::1", port), family=socket.AF_INET6):
@@ -149,6 +152,7 @@ async def test_both_addresses_are_bound_before_the_broker_waits_for_the_controll
         assert bound == ["127.0.0.1", "::1"]
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("change", [connection_limit, connection_quota])
 async def test_a_dynamic_limit_still_applies_after_a_restart(change, tmp_path):
     async with started(f"log.dirs={tmp_path}") as node:

@@ -31,6 +31,7 @@ def delay_unfencing(monkeypatch, delay_s):
     monkeypatch.setattr(BrokerServer, "apply", apply_late)
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize(("delay_s", "is_listed"), [(0.05, True), (1, True), (20, False)])
 def test_a_ready_broker_lists_itself_or_warns_if_the_metadata_lags(universe, monkeypatch, caplog, delay_s, is_listed):
     """A client that gets a Metadata response without brokers may not ask again for minutes."""
@@ -41,6 +42,7 @@ def test_a_ready_broker_lists_itself_or_warns_if_the_metadata_lags(universe, mon
     assert ("has not received the metadata record that unfences it" in caplog.text) != is_listed
 
 
+@pytest.mark.slow
 def test_a_broker_that_is_stopped_before_it_serves_hands_over_its_partitions(universe, monkeypatch):
     delay_unfencing(monkeypatch, 3)
     send, shutting_down = ControllerChannel.send, set()

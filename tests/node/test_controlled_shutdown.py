@@ -8,6 +8,8 @@ from blumfeld.client.cluster import ClusterClient
 from blumfeld.node.broker_server import CONTROLLED_SHUTDOWN_S
 from blumfeld.testing.simulation import SimulatedCluster, Universe
 
+pytestmark = pytest.mark.slow
+
 
 def simulate(scenario):
     """Run `scenario` on brokers 1 and 2, which lead one partition each, and controller 3."""

@@ -168,6 +168,7 @@ def test_one_repair_restores_a_node_whose_first_saved_directory_is_lost(tmp_path
         assert [record.value for record in broker.kafka.consume("orders")] == [remaining.name.encode()]
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_a_single_node_restarts_after_retention_has_removed_its_first_metadata_segment(is_killed):
     short_retention = {

@@ -9,6 +9,8 @@ import pytest
 from blumfeld.node import startup_progress
 from blumfeld.testing.simulation import SimulatedCluster, Universe
 
+pytestmark = pytest.mark.slow
+
 REPAIR = "blumfeld recover quorum"
 
 

@@ -76,12 +76,14 @@ async def test_the_former_port_of_a_listener_may_be_in_use(broker, listeners, ex
         assert await broker.listeners_after_start() == expected
 
 
+@pytest.mark.slow
 async def test_a_removed_listener_needs_no_key_store(broker):
     await broker.store_listeners(PLAINTEXT)
     Path(broker.certificates.server).unlink()
     assert await broker.listeners_after_start() == ["PLAINTEXT"]
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("changes", [(), (PLAINTEXT, None)], ids=["unchanged", "restored"])
 async def test_a_current_listener_needs_its_port_and_key_store(broker, changes):
     await broker.store_listeners(*changes)

@@ -137,6 +137,7 @@ def test_other_magic_values_raise_unsupported_magic(magic: int) -> None:
         RecordBatch(raw[:34])
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=200), st.booleans())
 def test_random_bytes_raise_only_corrupt_batch(data: bytes, torn_tail: bool) -> None:
     try:

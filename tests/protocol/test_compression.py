@@ -37,6 +37,7 @@ def test_round_trip_succeeds_at_exactly_the_size_limit(codec: Codec, sample: byt
             decompress(codec, packed, len(sample) - 1)
 
 
+@pytest.mark.slow
 @given(st.sampled_from(PACKED), st.binary(max_size=2000))
 def test_random_bytes_raise_only_corrupt_compression(codec: Codec, data: bytes) -> None:
     with suppress(CorruptCompression):
@@ -129,7 +130,7 @@ def test_streamed_zstd_frames_are_decompressed() -> None:
     assert decompress(Codec.ZSTD, bytes(compressor.finish()), 1 << 20) == SAMPLES["text"]
 
 
-@pytest.mark.quick_sample(one_in=4)
+@pytest.mark.slow
 @pytest.mark.parametrize("codec", PACKED, ids=lambda codec: codec.name)
 @pytest.mark.skipif(sys.platform == "win32", reason="requires POSIX resource usage")
 def test_decompression_bomb_uses_bounded_memory(codec: Codec) -> None:

@@ -60,6 +60,7 @@ def test_unknown_and_removed_api_keys_are_rejected(key: int) -> None:
         decode_request_header(struct.pack(">hhih", key, 0, 0, -1))
 
 
+@pytest.mark.slow
 @given(
     st.sampled_from([(ApiKey.PRODUCE, 3), (ApiKey.PRODUCE, 9), (ApiKey.LIST_GROUPS, 2), (ApiKey.LIST_GROUPS, 3)]),
     st.integers(-(2**31), 2**31 - 1),
@@ -112,6 +113,7 @@ def test_header_is_limited_to_64_tagged_fields() -> None:
         decode_request_header(start + b"\x41" + tags)
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=40))
 def test_random_header_bytes_raise_only_protocol_error(data: bytes) -> None:
     with suppress(ProtocolError):
@@ -157,6 +159,7 @@ def test_malformed_response_is_rejected(data: str) -> None:
         decode_response(bytes.fromhex(data), ApiKey.PRODUCE, 9)
 
 
+@pytest.mark.slow
 @given(st.lists(st.binary(max_size=50), max_size=8), st.data())
 def test_frames_are_reassembled_from_arbitrary_chunks(frames: list[bytes], data: st.DataObject) -> None:
     stream = b"".join(struct.pack(">i", len(frame)) + frame for frame in frames)

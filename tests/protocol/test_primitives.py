@@ -48,6 +48,7 @@ def test_signed_varints_are_zigzag(value: int, encoded: str) -> None:
     assert decode_varlong(raw, 0) == (value, len(raw))
 
 
+@pytest.mark.slow
 @given(st.integers(-(2**63), 2**63 - 1))
 def test_any_varlong_round_trips(value: int) -> None:
     encoded = encode_varint(value)
@@ -74,6 +75,7 @@ def test_uuid_text_matches_kafka() -> None:
     assert uuid_from_text("AAECAwQFBgcICQoLDA0ODw") == bytes(range(16))
 
 
+@pytest.mark.slow
 @given(st.binary(min_size=16, max_size=16))
 def test_any_uuid_round_trips(uuid: bytes) -> None:
     assert uuid_from_text(uuid_to_text(uuid)) == uuid

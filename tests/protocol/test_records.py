@@ -81,6 +81,7 @@ def plain(records: Any) -> list[tuple[Any, ...]]:
     ]
 
 
+@pytest.mark.slow
 @given(CONTENTS, st.sampled_from(Codec), st.integers(0, 2**62))
 def test_any_records_round_trip(contents: list[Any], codec: Codec, base_offset: int) -> None:
     records = records_of(contents, base_offset)
@@ -316,12 +317,14 @@ def read_in_every_way(batch: RecordBatch) -> None:
         read_max_timestamp(batch, *LIMITS)
 
 
+@pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(st.binary(max_size=300), st.integers(-2, 20), st.integers(0, 7))
 def test_random_payload_raises_only_corrupt_batch(payload: bytes, count: int, codec: int) -> None:
     read_in_every_way(with_payload(payload, count, codec))
 
 
+@pytest.mark.slow
 @settings(max_examples=200, deadline=None)
 @given(st.sampled_from(Codec), st.lists(st.tuples(st.integers(0, 10_000), st.integers(0, 255)), min_size=1, max_size=4))
 def test_corrupted_payload_decodes_or_raises_corrupt_batch(codec: Codec, damages: list[tuple[int, int]]) -> None:

@@ -184,6 +184,7 @@ def test_the_schemas_topic_is_restored_as_a_compacted_topic(data: Path, tmp_path
     assert json.loads(result.output)["configs"]["cleanup.policy"] == "compact"
 
 
+@pytest.mark.slow
 def test_directory_without_data_is_rejected(tmp_path: Path) -> None:
     assert "no node's data was found" in recover("quorum", "--data", tmp_path, "--execute", exit_code=1)
     assert list(tmp_path.iterdir()) == []

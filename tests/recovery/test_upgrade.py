@@ -170,6 +170,7 @@ def test_only_the_metadata_changes_and_it_is_backed_up(tmp_path: Path):
     assert contents(data) == after
 
 
+@pytest.mark.slow
 def test_a_node_that_was_only_formatted_is_upgraded(tmp_path: Path):
     stopped, data = unpack("stopped", tmp_path), tmp_path / "formatted"
     data.mkdir()
@@ -184,6 +185,7 @@ def damage(data: Path) -> None:
     segment.write_bytes(segment.read_bytes().replace(b"orders", bytes(6)))
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize(
     ("name", "change", "voters", "error"),
     [

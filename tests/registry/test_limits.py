@@ -11,6 +11,8 @@ import pytest
 from blumfeld.testing.simulation import World, simulated
 from tests.registry.api import Api
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def _current_reads() -> None:

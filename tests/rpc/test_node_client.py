@@ -127,6 +127,7 @@ async def test_request_without_a_response_is_confirmed_by_a_follow_up_request() 
             await link.send_without_response(ProduceRequest(acks=0, timeout_ms=1, topic_data=[]))
 
 
+@pytest.mark.slow
 async def test_large_responses_arrive_intact() -> None:
     records = bytes(range(256)) * 20_000
     expected = FetchResponse(

@@ -74,6 +74,7 @@ def run_until(world, end_s, name):
     world.run(asyncio.sleep(left_s))
 
 
+@pytest.mark.slow
 def test_work_grows_in_proportion():
     """All checks are in one test, so that only one worker process measures."""
     small, large = measure(SMALL), measure(LARGE)

@@ -152,6 +152,7 @@ def test_a_long_chain_of_shared_records_is_compared_once_per_record() -> None:
         _ = avro("R2000", {"chain": chain("int")}).definition
 
 
+@pytest.mark.slow
 def test_validating_a_default_ends_at_the_step_limit() -> None:
     value: Any = 1
     for _ in range(60):
@@ -222,6 +223,7 @@ def random_value(rng: random.Random, schema: Any) -> Any:
     return rng.choice(schema["symbols"]) if schema["type"] == "enum" else b"x" * schema["size"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seeds", [range(300), pytest.param(range(300, 6000), marks=pytest.mark.full)])
 def test_a_compatible_reader_reads_every_written_value(seeds: range) -> None:
     verdicts = []

@@ -38,6 +38,7 @@ def test_message_indexes():
             read_indexes(body)
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("sample", SAMPLES.values(), ids=SAMPLES)
 def test_a_mismatch_names_the_field(sample: Sample):
     assert guess_schema_type(sample.versions[1]) == sample.schema_type

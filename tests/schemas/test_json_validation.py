@@ -31,6 +31,7 @@ def check(schema, valid, invalid, references=None):
     return str(raised.value)
 
 
+@pytest.mark.slow
 def test_a_parcel():
     properties = {
         "kg": {"type": "number", "multipleOf": 0.1},

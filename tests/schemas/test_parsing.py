@@ -26,6 +26,7 @@ def test_size_limits(schema_type: str) -> None:
             parse(schema_type, text, {str(index): item for index, item in enumerate(references)})
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize(("schema_type", "innermost"), [("AVRO", '"int"'), ("JSON", "true")])
 def test_nesting_limit(schema_type: str, innermost: str) -> None:
     def nested(depth: int):

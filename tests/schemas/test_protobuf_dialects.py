@@ -65,6 +65,7 @@ def test_a_schema_is_stored_served_and_used(body, value, payload):
     assert {field.name for field, _ in row.ListFields()} == set(value)
 
 
+@pytest.mark.slow
 def test_connects_options_are_the_same_with_and_without_their_import():
     schema = parse("PROTOBUF", P3 + SMALLINT)
     assert schema.text == parse("PROTOBUF", P3 + 'import "confluent/meta.proto";' + SMALLINT).text

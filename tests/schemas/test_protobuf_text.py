@@ -136,6 +136,7 @@ def test_random_files_survive_the_trip_to_a_descriptor_and_back(seeds: range, tm
         assert_survives(random_file(random.Random(seed)), tmp_path)
 
 
+@pytest.mark.slow
 def test_every_construct_survives_the_trip_to_a_descriptor_and_back(tmp_path: Path) -> None:
     assert_survives(EVERYTHING, tmp_path)
 
@@ -176,6 +177,7 @@ def test_javas_map_entries_stay_where_they_affect_a_message_index() -> None:
     assert declared_indexes(schema.descriptor)["A"] == declared_indexes(normalized.descriptor)["A"] == [None, "B"]
 
 
+@pytest.mark.slow
 def test_built_in_imports_need_no_reference_and_keep_their_options() -> None:
     imports = "".join(f'import "{path}";' for path in sorted(BUILTIN_PATHS))
     option = '(confluent.field_meta) = { params: [{ key: "scale", value: "2" }], tags: ["PII"] }'

@@ -157,6 +157,7 @@ def test_consumed_json_reproduces_the_record(seeds):
         asyncio.run(check_round_trips(seed))
 
 
+@pytest.mark.slow
 def test_values_that_the_json_mapping_expresses_are_printed_as_by_the_library():
     rng, compared = random.Random(1), 0
     for _ in range(15):

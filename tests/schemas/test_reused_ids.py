@@ -95,7 +95,7 @@ class Pipe:
         return [serde.decode(record.value).value async for record in consumer.records("orders", {0: 0}, stop_at=ends)]
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.quick_sample(one_in=9)
 @pytest.mark.parametrize("is_late", [False, True])
 @pytest.mark.parametrize("texts", [[OLD], [SWAPPED], ['"int"', OLD], [OLD, avro("price", "quantity", "more")]])
 @simulated(brokers=1)
@@ -116,7 +116,7 @@ async def test_a_line_after_a_restart_is_encoded_for_the_new_registry(
         assert await pipe.stored() == [ORDER, ORDER]
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize("is_export", [False, True])
 @pytest.mark.parametrize("text", [OLD, SWAPPED])
 @simulated(brokers=1)
@@ -141,6 +141,7 @@ async def test_a_line_encoded_before_a_restart_is_sent_only_if_its_id_holds(
         assert await pipe.stored() == [ORDER] * (text == OLD)
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("is_recreated", [False, True])
 @simulated(brokers=1)
 async def test_a_pipe_notices_a_reset_that_keeps_its_connection(world: World, is_recreated: bool) -> None:
@@ -169,6 +170,7 @@ def test_a_new_leader_epoch_of_a_recent_topic_starts_a_generation() -> None:
     assert [see(1, 0), see(1, 7), see(0, 7)] == [0, 1, 1]
 
 
+@pytest.mark.slow
 @simulated(brokers=1)
 async def test_a_pipe_fails_if_its_subject_does_not_return(world: World) -> None:
     registry = MemoryRegistry(OLD)

@@ -228,12 +228,13 @@ def compare_with_the_model(kafka, seed):
             assert result == expected, f"{call} has the wrong result: {views}"
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_waits_agree_with_the_model(client, seed):
     compare_with_the_model(client, seed)
 
 
+@pytest.mark.slow
 def test_the_model_finds_a_record_that_is_overlooked_behind_an_open_transaction(client, seed, monkeypatch):
     # With this bug, hidden records are read only if every partition has an open transaction.
     monkeypatch.setattr(assertions, "all", any, raising=False)
@@ -245,6 +246,7 @@ def produce_at(client, pause, *values, **options):
     client.between_polls = lambda: client.pauses == pause and client.produce(TOPIC, *values, **options)
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize(
     ("method", "cost_s", "polls"),
     [
@@ -271,6 +273,7 @@ def test_rechecks_are_limited_by_their_share_of_cpu_time(client, cpu, method, co
     assert client.pauses == 12, "a new record is compared at once"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", [{"headers": [("waiter", b"Ada")]}, {"key": bytearray(b"table 1")}], ids=str)
 def test_a_subclass_may_return_unhashable_records(client, monkeypatch, change):
     def consume(_, topic, original=client.consume, **options):
@@ -285,6 +288,7 @@ def test_a_subclass_may_return_unhashable_records(client, monkeypatch, change):
         client.assert_produced(TOPIC, "soup", read_committed=True, timeout=2)
 
 
+@pytest.mark.slow
 def test_a_watch_for_an_unwanted_record_applies_a_predicate_at_every_poll(client):
     client.produce(TOPIC, "cake", *["tea"] * 50)
     with pytest.raises(AssertionError, match="has one record"):
@@ -293,6 +297,7 @@ def test_a_watch_for_an_unwanted_record_applies_a_predicate_at_every_poll(client
         client.assert_produced(TOPIC, lambda value: value == b"cake" or client.pauses == 4, times=1, quiet=5)
 
 
+@pytest.mark.slow
 def test_assertions_read_through_the_consume_method_of_a_subclass(client, monkeypatch):
     consume = client.consume
     monkeypatch.setattr(SimulatedKafka, "consume", lambda _, topic, **options: consume(topic, **options)[1:])
@@ -310,6 +315,7 @@ def test_an_assertion_that_holds_at_once_compares_each_record_once(client, timeo
     assert compared == [b"tea", b"cake"]
 
 
+@pytest.mark.slow
 def test_a_wait_for_a_plain_value_compares_old_records_twice(client, monkeypatch):
     client.produce(TOPIC, {"id": 1, "at": 1})
     produce_at(client, 20, {"id": 2, "at": 2})
@@ -330,6 +336,7 @@ USER_CODE = {
 }
 
 
+@pytest.mark.slow
 def test_user_code_that_accepts_an_old_record_at_one_poll_ends_the_wait(client):
     client.produce(TOPIC, {"ids": [1]}, key="table 1", headers={"waiter": "Ada"})
     for name, build in USER_CODE.items():
@@ -345,6 +352,7 @@ def test_user_code_that_accepts_an_old_record_at_one_poll_ends_the_wait(client):
             client.assert_not_produced(TOPIC, **expected, timeout=5)
 
 
+@pytest.mark.slow
 def test_a_compacted_record_does_not_count(client):
     config = {"cleanup.policy": "compact", "max.compaction.lag.ms": 1000, "min.cleanable.dirty.ratio": 0}
     client.topic(TOPIC, config=config)
@@ -362,6 +370,7 @@ def test_a_compacted_record_does_not_count(client):
     assert (client.pauses, [record.key for record in found]) == (5, [b"table 3", b"table 5"])
 
 
+@pytest.mark.slow
 def test_a_wait_starts_again_in_a_recreated_topic(client):
     client.produce(TOPIC, "tea", "cake")
 
@@ -374,6 +383,7 @@ def test_a_wait_starts_again_in_a_recreated_topic(client):
     assert client.pauses == 2
 
 
+@pytest.mark.slow
 def test_a_wait_finds_a_topic_that_is_created_later(client):
     produce_at(client, 2, "tea")
     client.assert_produced(TOPIC, "tea", times=1)
@@ -392,6 +402,7 @@ WAITS = {
 }
 
 
+@pytest.mark.quick_sample(one_in=8)
 @pytest.mark.parametrize("name", WAITS)
 def test_polls_do_not_decode_old_records_again(client, name, monkeypatch):
     client.produce(TOPIC, "tea", "cake")
@@ -440,6 +451,7 @@ def passes(call, *arguments, **options):
     return True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_assertions_on_offsets_agree_with_the_model(client, seed):
     rng = random.Random(seed)
@@ -461,6 +473,7 @@ def test_assertions_on_offsets_agree_with_the_model(client, seed):
             assert passes(client.assert_committed, guess, partition=partition) == (guess == position), group
 
 
+@pytest.mark.slow
 def test_a_commit_counts_only_for_its_group_and_topic(client):
     for topic in (TOPIC, "refunds"):
         client.produce(topic, "tea")
@@ -471,6 +484,7 @@ def test_a_commit_counts_only_for_its_group_and_topic(client):
     assert not passes(client.assert_committed, 1)
 
 
+@pytest.mark.slow
 def test_a_topic_without_committed_records_is_not_consumed(client):
     client.topic(TOPIC)
     with client.transaction() as transaction:
@@ -484,6 +498,7 @@ def test_a_topic_without_committed_records_is_not_consumed(client):
         client.assert_consumed("misspelled", TOPIC)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_other_open", [False, True])
 @pytest.mark.parametrize("blocked", [0, 1])
 def test_a_record_behind_an_open_transaction_is_found_in_each_partition(client, blocked, is_other_open, monkeypatch):
@@ -503,6 +518,7 @@ def test_a_record_behind_an_open_transaction_is_found_in_each_partition(client, 
             client.assert_not_produced(TOPIC, "pie", read_committed=True, timeout=0)
 
 
+@pytest.mark.quick_sample(one_in=9)
 @pytest.mark.parametrize(
     ("headers", "is_match"),
     [
@@ -523,6 +539,7 @@ def test_each_expected_header_must_match_one_of_the_record(client, headers, is_m
     client.assert_produced(TOPIC, "tea", headers=headers, times=int(is_match))
 
 
+@pytest.mark.slow
 def test_times_zero_watches_for_an_explicit_timeout(client):
     client.topic(TOPIC)
     produce_at(client, 3, "tea")
@@ -530,6 +547,7 @@ def test_times_zero_watches_for_an_explicit_timeout(client):
         client.assert_produced(TOPIC, times=0, timeout=5)
 
 
+@pytest.mark.slow
 def test_a_record_that_was_deleted_before_its_commit_is_not_consumed(client):
     client.produce(TOPIC, "tea", "cake")
     client._run(purge_topic(client._cluster, TOPIC, [0], before_offset=2))

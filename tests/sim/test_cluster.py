@@ -18,6 +18,8 @@ from tests.sim.cluster.planted_bugs import (
 )
 from tests.sim.cluster.world import FAULTS, World
 
+pytestmark = pytest.mark.slow
+
 SEEDS = 60
 QUICKLY_FOUND = (
     expand_before_catch_up,
@@ -32,7 +34,6 @@ tests.sim.cluster --plants`.
 """
 
 
-@pytest.mark.slow
 def test_replication_invariants_hold_and_every_fault_occurs() -> None:
     occurrences, steps, _, failures = run_seeds(0, SEEDS)
     assert not failures, f"{len(failures)} of {SEEDS} seeds failed: {failures[0][1]}"
@@ -46,7 +47,6 @@ def test_simulation_is_deterministic() -> None:
     assert (first.now, first.steps, first.counts) == (second.now, second.steps, second.counts)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("plant", QUICKLY_FOUND, ids=lambda plant: plant.__name__)
 def test_planted_bug_is_detected(plant: Callable[[Patcher], None]) -> None:
     assert find_plant(plant, 100) is not None

@@ -11,10 +11,11 @@ from tests.sim.groups.planted_bugs import PLANTS
 from tests.sim.groups.world import EVENTS, FAULTS, World
 from tests.sim.transactions.planted_bugs import Patcher
 
+pytestmark = pytest.mark.slow
+
 SEEDS = 80
 
 
-@pytest.mark.slow
 def test_groups_converge_with_one_owner_per_partition() -> None:
     occurrences, _, _, failures = run_seeds(0, SEEDS)
     assert not failures, f"{len(failures)} of {SEEDS} seeds failed: {failures[0][1]}"
@@ -28,7 +29,6 @@ def test_simulation_is_deterministic() -> None:
     assert first.counts == second.counts
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("plant", PLANTS, ids=lambda plant: plant.__name__)
 def test_planted_bug_is_detected(plant: Callable[[Patcher], None]) -> None:
     assert find_plant(plant) is not None

@@ -302,7 +302,7 @@ class Scenario:
 SEEDS = [*range(20), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(20, 100))]
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.quick_sample(one_in=18)
 @pytest.mark.parametrize("seed", SEEDS, ids=lambda seed: f"seed{seed}")
 async def test_random_metadata_changes_never_crash_a_broker_or_lose_committed_records(seed: int) -> None:
     failures: list[dict[str, Any]] = []

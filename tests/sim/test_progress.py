@@ -40,15 +40,18 @@ TIMED_OPERATIONS = (
 """The prefixes of operations that only a timer or a periodic task completes."""
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("fault", [*QUICK_FAULTS, *(pytest.param(f, marks=pytest.mark.slow) for f in THOROUGH_FAULTS)])
 def test_every_operation_makes_progress(fault):
     run(fault)
 
 
+@pytest.mark.slow
 def test_busy_neighbours_postpone_no_timeout_expiry_retention_or_compaction():
     run("neighbours_are_busy", only=TIMED_OPERATIONS)
 
 
+@pytest.mark.slow
 def test_follower_that_fetches_but_never_catches_up_delays_no_write_for_long():
     run("follower_is_slow", only=["shrink_isr"])
 

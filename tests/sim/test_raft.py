@@ -31,6 +31,7 @@ def test_planted_bug_is_detected_within_1000_seeds(plant: Callable[[Patcher], No
     assert find_plant(plant) is not None
 
 
+@pytest.mark.slow
 def test_simulation_is_deterministic() -> None:
     def life(seed: int) -> object:
         world = World(seed).run()

@@ -166,6 +166,7 @@ async def test_a_reader_continues_where_an_unclean_election_cut_the_log(world: W
     await reader.close()
 
 
+@pytest.mark.slow
 @simulated(brokers=1)
 async def test_a_rebalance_after_a_transaction_marker_is_no_jump(world: World, monkeypatch) -> None:
     """The member's position has passed the marker, but the rebalance comes before its next commit."""
@@ -184,6 +185,7 @@ async def test_a_rebalance_after_a_transaction_marker_is_no_jump(world: World, m
     await reader.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("request_type", [FetchRequest, ListOffsetsRequest])
 @simulated(brokers=1)
 async def test_only_the_metadata_decides_that_a_topic_is_missing(world: World, monkeypatch, request_type) -> None:
@@ -231,6 +233,7 @@ async def values_of(reader: Reader) -> list[str]:
     return [record.value.decode() async for records in reader.batches() for record in records]
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize(
     ("event", "error"),
     [("add_partition", None), ("replace", "was recreated"), ("purge", "OFFSET_OUT_OF_RANGE"), ("restore", "truncated")],
@@ -251,6 +254,7 @@ async def test_an_export_is_complete_or_fails(world: World, event: str, error: s
             await values_of(export)
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("event", ["replace", "restore"])
 @pytest.mark.parametrize("group", [None, "kitchen"])
 @simulated(brokers=1)
@@ -327,6 +331,7 @@ async def test_a_group_with_a_fixed_end_waits_for_a_leader(world: World, monkeyp
     assert sorted(reader.output) == [Read(index, *record) for index, log in logs for record in enumerate(log.values)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delay_ms", [0, 980, 990, 995])
 @pytest.mark.parametrize("from_start", [False, True])
 def test_a_group_offset_beyond_the_end_leads_to_the_start_option(monkeypatch, from_start: bool, delay_ms: int) -> None:
@@ -349,6 +354,7 @@ def test_a_group_offset_beyond_the_end_leads_to_the_start_option(monkeypatch, fr
     check_group()
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("keeps_epoch", [False, True])
 @simulated(brokers=1)
 async def test_a_truncation_is_certain_only_if_the_log_has_the_readers_epoch(world: World, keeps_epoch: bool) -> None:
@@ -363,6 +369,7 @@ async def test_a_truncation_is_certain_only_if_the_log_has_the_readers_epoch(wor
         await values_of(export)
 
 
+@pytest.mark.slow
 @simulated(brokers=1)
 async def test_selected_partitions_stay_selected_until_none_is_left(world: World, monkeypatch) -> None:
     topic = await new_topic(world)
@@ -379,6 +386,7 @@ async def test_selected_partitions_stay_selected_until_none_is_left(world: World
         await reader.run
 
 
+@pytest.mark.slow
 @simulated(brokers=1)
 async def test_a_start_beyond_the_end_and_a_deleted_topic_remain_errors(world: World, monkeypatch) -> None:
     topic = await new_topic(world)
@@ -391,6 +399,7 @@ async def test_a_start_beyond_the_end_and_a_deleted_topic_remain_errors(world: W
         await reader.run
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("is_replaced_after_check", [False, True])
 @simulated(brokers=1)
 async def test_an_offset_is_never_committed_to_a_new_topic(world: World, monkeypatch, is_replaced_after_check) -> None:
@@ -414,6 +423,7 @@ async def test_an_offset_is_never_committed_to_a_new_topic(world: World, monkeyp
         assert await Groups(topic.client).committed("kitchen") == {}
 
 
+@pytest.mark.slow
 @simulated(brokers=1)
 async def test_a_cursor_starts_again_if_the_topic_changes_during_a_read(world: World, monkeypatch) -> None:
     topic = await new_topic(world)
@@ -430,6 +440,7 @@ async def test_a_cursor_starts_again_if_the_topic_changes_during_a_read(world: W
     assert ([record.value.decode() for record in records], is_complete) == (topic.state.logs[0].values, True)
 
 
+@pytest.mark.quick_sample(one_in=8)
 @pytest.mark.parametrize(
     ("event", "options", "first"),
     [
@@ -504,6 +515,7 @@ def apply(brokers: Brokers, change: str) -> None:
         brokers.write()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("group", [None, "kitchen"])
 def test_a_reader_follows_each_change_while_a_broker_lags(monkeypatch, group: str | None) -> None:
     """A follower that is behind or down delays only a lower leader epoch. A leader that is behind delays everything."""
@@ -527,6 +539,7 @@ def test_a_reader_follows_each_change_while_a_broker_lags(monkeypatch, group: st
     run_histories(history, CHANGES, ["follower", "down", "leader"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("group", [None, "kitchen"])
 def test_stale_metadata_does_not_take_a_reader_back(monkeypatch, group: str | None) -> None:
     async def history(brokers: Brokers, change: str, informant: str) -> None:
@@ -548,6 +561,7 @@ def test_stale_metadata_does_not_take_a_reader_back(monkeypatch, group: str | No
     run_histories(history, [*HARMLESS, "cut", "restore", "replace"], ["follower", "former leader", "isolated leader"])
 
 
+@pytest.mark.slow
 def test_a_leader_that_is_behind_does_not_describe_the_log(monkeypatch) -> None:
     """The broker leads in both states, so only the leader epoch or the topic ID shows that its answers are stale."""
 
@@ -605,6 +619,7 @@ def test_a_former_leader_does_not_reset_a_committed_offset(monkeypatch) -> None:
     run_histories(history)
 
 
+@pytest.mark.slow
 def test_a_member_follows_a_change_during_a_rebalance(monkeypatch) -> None:
     """The committed offset has no leader epoch, so only the member's last position can show a truncation."""
 
@@ -622,6 +637,7 @@ def test_a_member_follows_a_change_during_a_rebalance(monkeypatch) -> None:
     run_histories(history, ["restore", "start_from_copy"], [1])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("group", [None, "kitchen"])
 def test_an_export_fails_only_if_its_log_has_changed(monkeypatch, group: str | None) -> None:
     async def start(brokers: Brokers) -> tuple[ModelConsume, list[Read]]:

@@ -267,6 +267,7 @@ async def read_to_the_end(model: Model) -> None:
     await run.check_stop(is_read=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("tool", "kind"),
     [
@@ -295,6 +296,7 @@ async def test_each_record_is_written_once_and_whole(world: World, monkeypatch, 
     await read_to_the_end(model)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [100, 300_000])
 @simulated(brokers=1, config=CONFIG)
 async def test_a_stop_warns_in_time_if_the_coordinator_hangs(world: World, monkeypatch, capsys, size: int) -> None:
@@ -353,6 +355,7 @@ async def stuck_run(world: World, monkeypatch, tool: str) -> Run:
     return run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tool", TOOLS)
 @simulated(brokers=1, config=CONFIG)
 async def test_a_blocked_member_keeps_its_partitions_while_nobody_joins(world: World, monkeypatch, capsys, tool):
@@ -366,6 +369,7 @@ async def test_a_blocked_member_keeps_its_partitions_while_nobody_joins(world: W
     assert "Warning" not in capsys.readouterr().err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("tool", "kind", "protocol"),
     [
@@ -398,6 +402,7 @@ async def test_a_blocked_member_gives_way_and_no_record_is_repeated(
     run.pipe.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{"follow": False}, {"count": 400}])
 @simulated(brokers=1, config=CONFIG)
 async def test_a_member_that_gave_way_still_reads_to_its_end(world: World, monkeypatch, options):
@@ -411,6 +416,7 @@ async def test_a_member_that_gave_way_still_reads_to_its_end(world: World, monke
     await run.check_stop(is_read=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tool", TOOLS)
 @pytest.mark.parametrize("ending", ["reader", "signal"])
 @simulated(brokers=1, config=CONFIG)
@@ -459,6 +465,7 @@ async def test_a_member_that_is_stuck_inside_a_record_is_removed_and_warns(
     run.pipe.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("tool", "options"), [("consume", {}), ("consume", {"count": 5000}), ("kafka-console-consumer", {})]
 )
@@ -476,6 +483,7 @@ async def test_a_following_member_waits_if_a_commit_falls_into_an_outage(world: 
     await run.check_stop(is_read=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("event", ["kill", "pause"])
 @simulated(brokers=1, config=CONFIG)
 async def test_a_signal_ends_a_commit_that_waits(world: World, monkeypatch, capsys, event):
@@ -488,6 +496,7 @@ async def test_a_signal_ends_a_commit_that_waits(world: World, monkeypatch, caps
     run.pipe.close()
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("options", [{"follow": False}, {"count": 400}])
 @simulated(brokers=1, config=CONFIG)
 async def test_a_read_with_an_end_fails_if_its_commit_falls_into_an_outage(world: World, monkeypatch, options):

@@ -31,6 +31,8 @@ WORLDS = {
     "storage": StorageWorld,
     "transactions": TransactionWorld,
 }
+QUICK_SEEDS = dict.fromkeys(WORLDS, (0, 1, 4, 5)) | {"groups": (0, 1, 3), "storage": (0,)}
+"""The seeds of `make test`. The others reach few further branches."""
 TIMEOUT_SEEDS = 30
 """Enough seeds to combine each group type with each late failure, with and without time slices."""
 ROUNDS = 6
@@ -48,13 +50,19 @@ NEW_SEEDS_PER_ROUND = {
 }
 
 
-@pytest.mark.parametrize("seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(6, 10))])
-@pytest.mark.parametrize("simulation", WORLDS)
+def first_seeds():
+    for simulation in WORLDS:
+        for seed in range(10):
+            yield pytest.param(simulation, seed, marks=() if seed in QUICK_SEEDS[simulation] else pytest.mark.slow)
+
+
+@pytest.mark.parametrize(("simulation", "seed"), list(first_seeds()))
 def test_invariants_hold_with_the_first_seeds(simulation, seed):
     print(f"replay: python -m tests.sim.{simulation} --seed {seed}")
     WORLDS[simulation](seed).run()  # Raises if an invariant is violated.
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("group_type", timeouts.GROUP_TYPES)
 def test_groups_converge_although_the_writes_of_timers_fail(group_type):
     types = timeouts.GROUP_TYPES

@@ -11,10 +11,11 @@ from tests.sim.shares.planted_bugs import PLANTS
 from tests.sim.shares.world import EVENTS, FAULTS, World
 from tests.sim.transactions.planted_bugs import Patcher
 
+pytestmark = pytest.mark.slow
+
 SEEDS = 60
 
 
-@pytest.mark.slow
 def test_every_record_completes_and_no_confirmed_record_is_redelivered() -> None:
     occurrences, _, records, failures = run_seeds(0, SEEDS)
     assert not failures, f"{len(failures)} of {SEEDS} seeds failed: {failures[0][1]}"
@@ -29,7 +30,6 @@ def test_simulation_is_deterministic() -> None:
     assert first.counts == second.counts
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("plant", PLANTS, ids=lambda plant: plant.__name__)
 def test_planted_bug_is_detected(plant: Callable[[Patcher], None]) -> None:
     assert find_plant(plant) is not None

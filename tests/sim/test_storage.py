@@ -7,10 +7,11 @@ import pytest
 from tests.sim.storage.__main__ import REQUIRED_EVENTS, run_seeds
 from tests.sim.storage.planted_bugs import PLANTS, find
 
+pytestmark = pytest.mark.slow
+
 _CHUNK = 30
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("first", [0, pytest.param(_CHUNK, marks=pytest.mark.full)])
 def test_storage_invariants_hold_and_required_events_occur(first: int) -> None:
     occurrences, failures = run_seeds(first, _CHUNK)
@@ -20,7 +21,6 @@ def test_storage_invariants_hold_and_required_events_occur(first: int) -> None:
         assert occurrences[what] >= _CHUNK * 0.05, f"{what} occurred in too few seeds: {occurrences}"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", PLANTS)
 def test_planted_bug_is_detected(name: str) -> None:
     found = find(name)

@@ -10,10 +10,11 @@ from tests.sim.transactions.__main__ import find_plant, run_seeds
 from tests.sim.transactions.planted_bugs import PLANTS, Patcher
 from tests.sim.transactions.world import EVENTS, FAULTS, World
 
+pytestmark = pytest.mark.slow
+
 SEEDS = 100
 
 
-@pytest.mark.slow
 def test_every_transaction_commits_or_aborts_atomically() -> None:
     occurrences, _, transactions, failures = run_seeds(0, SEEDS)
     assert not failures, f"{len(failures)} of {SEEDS} seeds failed: {failures[0][1]}"
@@ -28,7 +29,6 @@ def test_simulation_is_deterministic() -> None:
     assert first.counts == second.counts
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("plant", PLANTS, ids=lambda plant: plant.__name__)
 def test_planted_bug_is_detected(plant: Callable[[Patcher], None]) -> None:
     assert find_plant(plant) is not None

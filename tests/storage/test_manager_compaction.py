@@ -122,6 +122,7 @@ def run_one_tick(manager_harness: LogManagerHarness, after_callback: Callable[[]
     pytest.fail("the cleaner never becomes idle")
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("keys", [5, 200], ids=["repeated keys", "nothing to remove"])
 @pytest.mark.parametrize("topic", ["compacted", "__consumer_offsets"])
 def test_all_dirty_logs_are_compacted_without_a_pause(
@@ -133,6 +134,7 @@ def test_all_dirty_logs_are_compacted_without_a_pause(
     assert checkpoint.decode_offsets(written) == {(topic, log.partition): log.active.base_offset for log in logs}
 
 
+@pytest.mark.slow
 def test_coordinators_logs_take_turns_with_the_others(manager_harness: LogManagerHarness) -> None:
     topics = ["compacted", "__consumer_offsets"]
     for topic in topics:
@@ -155,6 +157,7 @@ def test_log_that_is_deleted_before_its_turn_is_skipped(manager_harness: LogMana
     assert list(manager_harness.manager.maintenance.cleaner.checkpoints) == [("compacted", 0), ("compacted", 2)]
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("fails", [False, True])
 @pytest.mark.parametrize("topic", ["compacted", "__consumer_offsets"])
 def test_log_that_cannot_advance_causes_no_spin_or_delay(

@@ -34,6 +34,7 @@ def wait(monkeypatch):
     return wait
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(
     ("module", "group", "is_blocked"),
     [("aiokafka.consumer", "shop", True), ("aiokafka.consumer", "other", False), ("shop.service", "shop", False)],

@@ -141,6 +141,7 @@ def test_a_subclass_can_have_its_own_isolation_attribute(monkeypatch: pytest.Mon
     assert Cluster().isolation == "read_committed"  # type: ignore[attr-defined]
 
 
+@pytest.mark.slow
 def test_public_names_are_attributes_of_the_package() -> None:
     assert blumfeld.testing.Cluster is Cluster
     assert all(getattr(blumfeld.testing, name) for name in blumfeld.testing.__all__)

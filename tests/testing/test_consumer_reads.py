@@ -74,6 +74,7 @@ def about(seconds):
     return pytest.approx(seconds + 0.2, abs=0.3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("joins", [True, False])
 @pytest.mark.parametrize("assertion", ["assert_consumed", "assert_committed"])
 def test_an_assertion_waits_for_the_automatic_commit_after_a_fetch(world, monkeypatch, assertion, joins):
@@ -84,6 +85,7 @@ def test_an_assertion_waits_for_the_automatic_commit_after_a_fetch(world, monkey
     assert result == (about(8.5), None)
 
 
+@pytest.mark.quick_sample(one_in=10)
 @pytest.mark.parametrize(
     ("case", "seconds"),
     {
@@ -123,6 +125,7 @@ def test_how_long_an_assertion_waits_in_vain(world, monkeypatch, case, seconds):
     assert "auto.commit.interval.ms" in error
 
 
+@pytest.mark.slow
 def test_a_fetch_from_before_the_tracking_gets_the_whole_interval(world, monkeypatch):
     world.kafka.produce("orders", "tea")
     world.restart()
@@ -131,6 +134,7 @@ def test_a_fetch_from_before_the_tracking_gets_the_whole_interval(world, monkeyp
     assert timed(world, monkeypatch, lambda: world.kafka.assert_consumed("shop", "orders"), {})[0] == about(6)
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("method", ["assert_consumed", "assert_committed", "wait_until_consumed"])
 def test_a_report_names_a_commit_that_came_too_late_instead_of_lag_0(world, method):
     world.kafka.produce("orders", "tea")
@@ -143,6 +147,7 @@ def test_a_report_names_a_commit_that_came_too_late_instead_of_lag_0(world, meth
     assert second[0].endswith("lag 0")
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(
     ("case", "seconds"),
     {"a fetch": 0.4, "no fetch": 1, "out of range": 1, "a lookalike group": 0.4, "an external cluster": 0}.items(),
@@ -159,6 +164,7 @@ def test_the_wait_for_an_assignment_includes_the_first_fetch(world, monkeypatch,
     assert seconds <= waited_s < seconds + 0.3
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(("timeout", "seconds"), [(0, 0), (0.4, 0.4), (5, 1)])
 def test_the_wait_for_the_first_fetch_ends_at_the_timeout(world, monkeypatch, timeout, seconds):
     Consumer(world)
@@ -166,6 +172,7 @@ def test_the_wait_for_the_first_fetch_ends_at_the_timeout(world, monkeypatch, ti
     assert seconds <= waited_s < seconds + 0.3
 
 
+@pytest.mark.slow
 def test_a_fetch_from_before_a_rebalance_does_not_count_for_the_new_member(world, monkeypatch):
     first, second = Consumer(world), world.connect()
     first.fetch(0)
@@ -183,6 +190,7 @@ def late_starts(world):
     return list(consumer_reads.describe_late_starts(connection_of(world.kafka), "orders", ["shop", "mail"]))
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("has_other_reader", [False, True])
 def test_a_consumer_that_starts_after_the_records_is_named(world, notes, has_other_reader):
     world.kafka.produce("orders", "tea")
@@ -200,6 +208,7 @@ def test_a_consumer_that_starts_after_the_records_is_named(world, notes, has_oth
     )
 
 
+@pytest.mark.slow
 def test_only_the_records_after_the_log_start_count(world, notes):
     consumer = Consumer(world)
     world.kafka.produce("orders", "of an earlier test")
@@ -214,6 +223,7 @@ def test_only_the_records_after_the_log_start_count(world, notes):
     assert "missed offset 1 of orders-0" in late_starts(world)[0]
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("then", ["nothing", "a restart", "a restart with a new client ID", "a broker restart"])
 def test_a_consumer_that_has_fetched_the_records_is_not_named(world, notes, then):
     consumer = Consumer(world, joins=False)
@@ -232,6 +242,7 @@ def test_a_consumer_that_has_fetched_the_records_is_not_named(world, notes, then
     assert (notes, late_starts(world)) == ([], [])
 
 
+@pytest.mark.slow
 def test_a_commit_that_the_test_has_prepared_is_not_named(world, notes):
     world.kafka.produce("orders", "tea")
     consumer = Consumer(world, joins=False)

@@ -54,6 +54,7 @@ def orders(client):
     return topic_with(client, PROTO3, ORDER)
 
 
+@pytest.mark.slow
 def test_a_predicate_can_look_up_defaults(client, orders):
     order = argument_of_predicate(client, orders)
     defaults = {"paid": False, "stock": 0, "cents": 0, "kg": 0.0, "state": "PENDING", "error": "", "blob": b""}
@@ -74,6 +75,7 @@ def test_other_names_have_no_default(client, orders, name):
         order[name]
 
 
+@pytest.mark.slow
 def test_a_predicate_sees_the_declared_default_of_proto2(client):
     assert argument_of_predicate(client, topic_with(client, PROTO2, {"id": 1}))["tries"] == 5
 
@@ -137,6 +139,7 @@ def test_the_note_costs_no_call_of_the_predicate(client, orders, notes):
     assert len(noted) == len(silent)
 
 
+@pytest.mark.quick_sample(one_in=7)
 @pytest.mark.parametrize(
     ("written", "unwanted", "note"),
     [
@@ -171,6 +174,7 @@ def test_an_encoding_that_no_plain_record_has_is_noted(client, notes, written, u
     assert_note(notes, note)
 
 
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize(
     ("place_of_id", "unwanted", "note"),
     [
@@ -193,6 +197,7 @@ def test_bytes_that_no_encoded_key_can_equal_are_noted(client, notes, place_of_i
     assert_note(notes, note)
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("unwanted", ["ben", lambda value: value == "ben"])
 def test_a_pattern_for_decoded_data_gets_no_note_if_the_records_have_a_schema(client, notes, unwanted):
     client.assert_not_produced(topic_with(client, '"string"', "ana"), unwanted, decode=True, timeout=0)
@@ -207,6 +212,7 @@ def test_a_predicate_that_sees_every_encoding_gets_no_note(client, notes, part, 
     assert notes == []
 
 
+@pytest.mark.slow
 def test_one_record_that_could_equal_the_bytes_prevents_the_note(client, notes):
     topic = topic_with(client, '"string"', "ana")
     prefix = client.consume(topic)[0].key[:5]
@@ -215,12 +221,14 @@ def test_one_record_that_could_equal_the_bytes_prevents_the_note(client, notes):
     assert notes == []
 
 
+@pytest.mark.slow
 def test_a_predicate_sees_every_entry_of_a_map(client):
     topic = topic_with(client, PROTO3, {"by_sku": {"tea": {}, "coffee": {"cups": 2}}})
     lines = argument_of_predicate(client, topic)["by_sku"]
     assert {sku: line["cups"] for sku, line in lines.items()} == {"tea": 0, "coffee": 2}
 
 
+@pytest.mark.slow
 def test_a_predicate_sees_well_known_types_as_they_are_decoded(client):
     topic = topic_with(client, PROTO3, {"at": "2020-01-02T03:04:05Z", "limit": 7, "free": {"fields": 1}})
     (record,) = client.consume(topic, decode=True)

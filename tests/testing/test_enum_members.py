@@ -80,6 +80,7 @@ def test_other_arguments_are_not_copied():
         assert without_enums(argument) is argument
 
 
+@pytest.mark.slow
 def test_topics_and_groups(client, member):
     name = unique_name(member("orders"))
     topic, group = member(name), member(f"{name}-group")
@@ -108,6 +109,7 @@ def test_topics_and_groups(client, member):
     assert name not in client.topics()
 
 
+@pytest.mark.quick_sample(one_in=2)
 def test_a_replaced_method_still_receives_the_member(client, member):
     consume, produce = client.consume, client.produce_messages
     client.consume = lambda topic, **options: consume(topic.value, **options)
@@ -116,6 +118,7 @@ def test_a_replaced_method_still_receives_the_member(client, member):
     client.assert_produced(member("orders"), "tea")
 
 
+@pytest.mark.quick_sample(one_in=2)
 def test_replaced_offset_methods_still_receive_the_member(client, member):
     offsets, committed = client.offsets, client.committed
     client.produce("orders", "tea")
@@ -127,6 +130,7 @@ def test_replaced_offset_methods_still_receive_the_member(client, member):
         check(member("billing"), member("orders"))
 
 
+@pytest.mark.quick_sample(one_in=7)
 @pytest.mark.parametrize("is_open", [False, True])
 @pytest.mark.parametrize("is_member_first", [False, True])
 @pytest.mark.parametrize("other", ["billing", "Name.MEMBER", KINDS["mixin"]("billing")], ids=repr)
@@ -171,6 +175,7 @@ def test_ids_that_are_shared_with_confluent_kafka(kafka_cluster):
         producer.commit_transaction(20)
 
 
+@pytest.mark.slow
 def test_subjects_and_seeds(client, member):
     name = unique_name()
     subject = member(f"{name}-value")
@@ -181,6 +186,7 @@ def test_subjects_and_seeds(client, member):
     assert client.registry.schema(subject, member(1)) == '"int"'
 
 
+@pytest.mark.quick_sample(one_in=2)
 def test_a_record_value_is_still_the_symbol_with_its_name(client, member):
     topic, value = client.topic(), {"state": member("other")}
     state = {"name": "state", "type": {"type": "enum", "name": "State", "symbols": ["other", "MEMBER"]}}
@@ -191,6 +197,7 @@ def test_a_record_value_is_still_the_symbol_with_its_name(client, member):
     assert record.value == {"state": "MEMBER"}
 
 
+@pytest.mark.quick_sample(one_in=2)
 @simulated(brokers=1)
 async def test_the_simulation(world, member):
     async def serve(argument):
@@ -253,6 +260,7 @@ def test_faults_and_requests_with_a_generator_of_apis(kafka_cluster):
 GROUP = KINDS["mixin"]("billing")
 
 
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize(
     ("commits", "asked", "is_noted"),
     [

@@ -7,6 +7,7 @@ from tests.helpers.outages import NO_COORDINATOR, NO_LEADER, outage
 from tests.helpers.simulated_kafka import SimulatedKafka
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("state", "is_complete"), [(NO_LEADER, True), (NO_COORDINATOR, False)])
 def test_a_missing_coordinator_gives_a_note(state, is_complete, monkeypatch):
     notes = []

@@ -167,7 +167,7 @@ IN_EVERY_FORMAT = [
 ]
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.quick_sample(one_in=8)
 @pytest.mark.parametrize(
     ("topic", "name", "expected", "result"),
     [
@@ -227,6 +227,7 @@ def test_whole_keys_values_and_headers_in_matchers(client):
     assert verdict(client, "protobuf", {"card": ANY, "iban": ANY}) is None
 
 
+@pytest.mark.slow
 def test_an_enum_member_is_produced_as_the_symbol_that_it_matches(client):
     symbol = {"type": "enum", "name": "S", "symbols": ["NEW", "PAID"]}
     parts = {"type": "map", "values": "S"}
@@ -328,6 +329,7 @@ def test_a_class_warns_if_it_matches_another_branch(client):
         client.assert_produced("avro", {"body": body}, partial=True)
 
 
+@pytest.mark.slow
 def test_any_does_not_match_the_default_of_an_unset_oneof_member(client):
     schema = 'syntax = "proto2"; message M { oneof pay { string card = 1 [default = "x"]; string iban = 2; } }'
     for event, result in (({"iban": "DE"}, False), ({"card": "x"}, True)):

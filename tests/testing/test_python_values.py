@@ -117,6 +117,7 @@ def notes(monkeypatch):
     return found
 
 
+@pytest.mark.quick_sample(one_in=7)
 @pytest.mark.parametrize("is_partial", [False, True])
 @pytest.mark.parametrize(
     ("written", "unwanted", "reason"),
@@ -148,6 +149,7 @@ def test_a_near_miss_of_a_negative_assertion_is_named(client, topic, notes, writ
     assert "hunter2" not in note
 
 
+@pytest.mark.quick_sample(one_in=7)
 @pytest.mark.parametrize(
     ("written", "unwanted"),
     [
@@ -183,6 +185,7 @@ def test_a_near_miss_covers_the_key_and_the_headers(client, topic, notes):
     assert len(notes) == 1
 
 
+@pytest.mark.quick_sample(one_in=8)
 @pytest.mark.parametrize("is_nested", [False, True])
 @pytest.mark.parametrize(
     ("unwanted", "answer", "is_noted"),
@@ -196,6 +199,7 @@ def test_a_near_miss_calls_no_predicate(client, topic, notes, unwanted, answer, 
     assert len(notes) == is_noted
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(
     "schema",
     [
@@ -244,6 +248,7 @@ ALWAYS_TRUE = [
 CAN_BE_FALSE = [True, [0], Refund(), Box(1), Line("tea"), object(), mock.call(1), re.match("", "")]
 
 
+@pytest.mark.quick_sample(one_in=10)
 @pytest.mark.parametrize(
     ("result", "is_noted"),
     [*((each, True) for each in ALWAYS_TRUE), *((each, False) for each in CAN_BE_FALSE)],
@@ -256,6 +261,7 @@ def test_a_condition_that_cannot_be_false_is_noted(client, topic, notes, result,
     assert [note.partition(":")[0] for note in notes] == ["wait_until", "value.id"] * is_noted
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(("kind", "is_noted"), [(Box, True), (Line, True), (str, True), (bool, False), (int, False)])
 def test_a_class_as_a_predicate(client, topic, notes, kind, is_noted):
     client.produce(topic, "1")
@@ -268,6 +274,7 @@ def test_a_condition_that_has_been_false_gives_no_note(client, notes):
     assert notes == []
 
 
+@pytest.mark.quick_sample(one_in=10)
 @pytest.mark.parametrize(
     ("value", "lost"),
     [
@@ -294,6 +301,7 @@ def test_dropped_aliases_and_secrets_are_noted(client, topic, notes, value, lost
     assert all(lost in note for note in notes)
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(
     ("values", "key", "advice"),
     [

@@ -139,6 +139,7 @@ def assert_unproved(client, topic, reason, *value, **options):
         client.assert_produced(topic, *value, times=0, **options)
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("schema", [None, ORDER, PROTO, JSON_SCHEMA], ids=["json", "avro", "protobuf", "json schema"])
 def test_objects_and_matchers_work_in_every_format(client, schema):
     topic, now = client.topic(), datetime.now(UTC)
@@ -173,6 +174,7 @@ def verdict(client, topic, expected):
     return passed[0] if passed else None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("schema", [None, ORDER, PROTO, JSON_SCHEMA], ids=["json", "avro", "protobuf", "json schema"])
 def test_a_negated_matcher_has_the_opposite_verdict(client, schema):
     topic, order = client.topic(), Order(uuid4(), datetime.now(UTC), Decimal("7.50"), [])
@@ -194,6 +196,7 @@ def test_a_negated_matcher_has_the_opposite_verdict(client, schema):
     client.assert_not_produced(topic, key=~IsPositive(), timeout=0)
 
 
+@pytest.mark.quick_sample(one_in=10)
 @pytest.mark.parametrize(
     ("stored", "expected", "result"),
     [
@@ -235,6 +238,7 @@ def test_forms_and_possible_meanings_of_a_json_field(client, stored, expected, r
         assert verdict(client, topic, {"field": ~expected}) is (None if result is None else not result)
 
 
+@pytest.mark.slow
 def test_a_field_predicate_receives_the_type_of_its_format(client):
     proto = 'syntax = "proto3"; message M { int64 n = 1; bytes b = 2; optional int32 tip = 3; }'
     order = avro_order(lines=[])
@@ -252,6 +256,7 @@ def test_a_field_predicate_receives_the_type_of_its_format(client):
         assert seen[: len(expected)] == list(expected.values())
 
 
+@pytest.mark.slow
 def test_avro_defaults_and_missing_fields(client):
     topic = send(client, AvroSerializer, ORDER, avro_order(), **{"schema.id.serializer": header_schema_id_serializer})
     client.assert_produced(topic, {"id": ANY, "placed_at": NOON.isoformat(), "total": 19.9}, times=1, timeout=0)
@@ -266,6 +271,7 @@ def test_avro_defaults_and_missing_fields(client):
     assert_unproved(client, topic, "did you mean sku", avro_order(lines=[{"skus": ANY, "kg": 1}]))
 
 
+@pytest.mark.slow
 def test_avro_union_branches_with_the_same_fields_differ(client):
     fields = [{"name": "door", "type": "string"}]
     union = ["null", *({"type": "record", "name": name, "fields": fields} for name in ("Locked", "Unlocked"))]
@@ -297,6 +303,7 @@ def test_avro_scalar_branches_and_decimal_defaults(client):
     assert_unproved(client, topic, "could name the union branch int", {"count": {"int": 6}}, partial=True)
 
 
+@pytest.mark.slow
 def test_a_decoded_avro_record_keeps_its_branch(client):
     fields = [{"name": "door", "type": "string"}]
     union = [{"type": "record", "name": name, "fields": fields} for name in ("Locked", "Unlocked")]
@@ -318,6 +325,7 @@ def test_the_failure_report_decodes_records(kafka, client):
         assert "(not decoded: The schema registry" in describe(own, None)
 
 
+@pytest.mark.slow
 def test_an_empty_topic_still_checks_the_expected_value(client):
     topic = client.topic()
     client.registry.register(f"{topic}-value", ORDER)
@@ -327,6 +335,7 @@ def test_an_empty_topic_still_checks_the_expected_value(client):
     assert_unproved(client, topic, "expected key fits none", key="seven")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not hasattr(time, "tzset"), reason="needs time.tzset")
 def test_a_naive_datetime_matches_what_either_serializer_wrote(client, monkeypatch):
     order = avro_order(placed_at=NOON.replace(tzinfo=None))
@@ -341,6 +350,7 @@ def test_a_naive_datetime_matches_what_either_serializer_wrote(client, monkeypat
         time.tzset()
 
 
+@pytest.mark.slow
 def test_other_event_types_do_not_match(client):
     by_record = {"subject.name.strategy": record_subject_name_strategy}
     topic = send(client, AvroSerializer, ORDER, avro_order(), **by_record)
@@ -350,6 +360,7 @@ def test_other_event_types_do_not_match(client):
     client.assert_produced(topic, avro_order(), times=1)
 
 
+@pytest.mark.slow
 def test_protobuf_defaults_spellings_and_generated_messages(client):
     api = Api(name="shop", methods=[Method(name="order", request_type_url="t")])
     topic = send(client, ProtobufSerializer, Api, api)
@@ -372,6 +383,7 @@ def test_protobuf_maps_presence_and_any(client):
     assert_unproved(client, topic, "not a boolean", {"tip": False}, partial=True)
 
 
+@pytest.mark.slow
 def test_protobuf_raw_forms(client):
     client.registry.register(f"{(topic := client.topic())}-value", PROTO)
     method = Method(name="order")  # the schema does not define this type
@@ -388,6 +400,7 @@ def test_protobuf_raw_forms(client):
         client.assert_not_produced(topic, order | other, timeout=0)
 
 
+@pytest.mark.slow
 def test_matchers_for_containers_and_special_values(client):
     schema = (
         'syntax = "proto2"; message M { optional double d = 1; optional int32 n = 2 [default = 5]; repeated M m = 3; }'
@@ -418,6 +431,7 @@ def test_json_schema_spelling_follows_references_and_spares_maps(client):
     assert_unproved(client, topic, r"lines\[0\].counts: .* did you mean count", {"lines": [{"counts": 1}]})
 
 
+@pytest.mark.slow
 def test_undecodable_records_cannot_be_ruled_out(client):
     topic = send(client, AvroSerializer, ORDER, avro_order())
     client.produce(topic, client.consume(topic)[0].value[:-2], key="broken")
@@ -476,6 +490,7 @@ def test_only_times_zero_accepts_a_topic_that_was_never_created(plain, topic):
         plain.assert_produced(dead_letters, times=1, timeout=0)
 
 
+@pytest.mark.slow
 def test_a_commit_whose_markers_are_late_hides_nothing(plain, topic, monkeypatch):
     with plain.transaction() as transaction:
         transaction.produce(topic, "tea")
@@ -530,6 +545,7 @@ def test_a_failure_names_aborted_matches(plain, topic):
         plain.assert_produced(topic, "tea", read_committed=True, timeout=0)
 
 
+@pytest.mark.slow
 def test_similar_groups_are_suggested(plain, topic):
     plain.produce(topic, "tea")
     with plain.transaction() as transaction:

@@ -217,6 +217,7 @@ def check_seed(client, seed, form, questions):
     client.delete_topic(topic)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["plain", *SCHEMAS])
 @pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.slow)])
 def test_verdicts_agree_with_the_model(client, form, seed):
@@ -252,7 +253,7 @@ def spellings(value):
     return [*found, tuple(value) if isinstance(value, list) else str(value)]
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["plain", *SCHEMAS])
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2))])
 def test_a_literal_keeps_its_verdict_inside_a_matcher(client, form, seed):

@@ -138,6 +138,7 @@ class LogDirCluster:
         return found
 
 
+@pytest.mark.slow
 def test_replica_moves_while_records_are_produced() -> None:
     async def scenario(harness: LogDirCluster) -> None:
         await harness.write(200)
@@ -156,7 +157,7 @@ def test_replica_moves_while_records_are_produced() -> None:
     LogDirCluster(1).run(scenario)
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("end", ["stop", "kill", "cut_power"])
 def test_move_resumes_after_a_restart(end: str) -> None:
     async def scenario(harness: LogDirCluster) -> None:

@@ -164,6 +164,7 @@ async def test_client_that_only_sends_key_updates_is_disconnected(
             await asyncio.sleep(0.01)
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize(
     ("client_auth", "shows", "principal"),
     [

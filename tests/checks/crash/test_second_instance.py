@@ -8,6 +8,7 @@ from tests.checks.crash.simulated import ORDERS, crash_test, not_exercised
 BILLED = {"all": ORDERS, "first": ORDERS[:2], "last": ORDERS[-2:], "both ends": ORDERS[:2] + ORDERS[-2:]}
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("billed", BILLED)
 def test_a_commit_of_held_output_at_the_rebalance_is_a_loss(billed):
     report = crash_test("second-instance", billed=BILLED[billed], commits_early_at="revoke")

@@ -12,6 +12,7 @@ from tests.checks.crash.simulated import ORDERS, crash_test, not_exercised
 WORK = {"output": {}, "buffer": {"place": PROBE, "buffer_s": 1}, "request": {"place": PROBE, "has_api": True}}
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("work", WORK)
 def test_a_commit_of_unfinished_work_is_a_loss(work):
     report = crash_test("sigterm", **WORK[work], commits_early_at="sigterm")
@@ -19,6 +20,7 @@ def test_a_commit_of_unfinished_work_is_a_loss(work):
     assert not not_exercised(report)
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("work", WORK)
 def test_a_service_that_finishes_its_work_passes(work):
     report = crash_test("sigterm", **WORK[work])
@@ -26,6 +28,7 @@ def test_a_service_that_finishes_its_work_passes(work):
     assert not not_exercised(report)
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(("timeout_s", "delay_s"), [(0.5, 0), (1, 0), (1, 1.7)])
 def test_a_service_may_time_out_on_the_held_request_and_record_the_failure(timeout_s, delay_s):
     report = crash_test("sigterm", **WORK["request"], write_timeout_s=timeout_s, notices_sigterm_after_s=delay_s)
@@ -43,6 +46,7 @@ def test_a_release_before_the_service_stops_is_in_the_summary_and_changes_no_res
     assert junit_xml(slow, is_strict=True) == junit_xml(prompt, is_strict=True)
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("work", ["output", "request"])
 @pytest.mark.parametrize("delay_s", [1.7, 3])
 def test_a_bug_that_the_release_hides_gets_a_note(work, delay_s):
@@ -50,6 +54,7 @@ def test_a_bug_that_the_release_hides_gets_a_note(work, delay_s):
     assert any("released 1.5 s after SIGTERM" in note for _, note in report.notes)
 
 
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize("work", WORK)
 @pytest.mark.parametrize("delay_s", [3, 5.1])
 def test_work_that_ends_long_before_the_service_stops_is_no_evidence(work, delay_s):
@@ -58,6 +63,7 @@ def test_work_that_ends_long_before_the_service_stops_is_no_evidence(work, delay
     assert "exec" in note
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("probe_s", [0.1, 0.7, 3])
 def test_a_slow_probe_does_not_delay_the_signal_until_the_buffer_is_written(monkeypatch, probe_s):
     probe_now, stop, buffered = Run.probe_now, Run.stop, []
@@ -90,6 +96,7 @@ def test_a_variant_without_a_result_is_only_a_note(monkeypatch):
     assert not_exercised(report)
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("doubt", ["unknown", "undecided", "counter"])
 def test_a_doubt_in_a_variant_is_only_a_note(monkeypatch, doubt):
     verdicts = iter([[], [Outcome(doubt, "a total differs", effects=["7"])]])

@@ -16,6 +16,8 @@ from blumfeld.testing.simulation.universe import Universe
 from tests.cli.simulated_records import Commands
 from tests.helpers.simulated_kafka import SimulatedKafka
 
+pytestmark = pytest.mark.slow
+
 MOVING, LAGGING, BOTH = (TopicPartition("orders", index) for index in range(3))
 
 

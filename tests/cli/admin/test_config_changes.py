@@ -20,6 +20,7 @@ def warnings_of(result):
     return {name for name, phrase in PHRASES.items() if phrase in result.err}
 
 
+@pytest.mark.quick_sample(one_in=8)
 @pytest.mark.parametrize(
     ("change", "expected"),
     [
@@ -40,6 +41,7 @@ def test_only_an_unknown_or_static_broker_config_gets_a_warning(cli, change, exp
     assert warnings_of(cli.run("brokers", "alter", "1", *change.split())) == expected
 
 
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize(
     ("name", "is_unknown"),
     [

@@ -33,6 +33,7 @@ def rows_of(result, first_cell):
     return [cells[1:] for cells in map(str.split, result.out.splitlines()) if cells[:1] == [first_cell]]
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize(
     ("committed", "is_purged", "deleted"), [(0, False, 0), (0, True, 3), (2, True, 1), (3, True, 0)]
 )
@@ -47,6 +48,7 @@ def test_only_a_terminal_shows_how_much_of_the_lag_is_deleted(cli, committed, is
     assert json.loads(cli.run("groups", topic, "--json", terminal=True).out)[0]["lag"] == 3 - committed
 
 
+@pytest.mark.slow
 def test_a_partition_without_a_commit_gets_a_row_only_on_a_terminal_or_with_verbose(cli):
     topic = cli.topic("a", "bc")
     commit(cli, topic, topic, 1)
@@ -59,6 +61,7 @@ def test_a_partition_without_a_commit_gets_a_row_only_on_a_terminal_or_with_verb
     assert (rows_of(on_terminal, topic), on_terminal.err) == ([["Empty"], *([*row, "-"] for row in rows)], "")
 
 
+@pytest.mark.slow
 def test_the_backlog_of_a_group_that_has_never_committed_is_that_of_its_assignment(cli):
     topic, run = cli.topic("a", "bc"), cli.kafka.universe.run
     member = GroupConsumer(cli.client, topic, [topic], reset=EARLIEST)
@@ -71,6 +74,7 @@ def test_the_backlog_of_a_group_that_has_never_committed_is_that_of_its_assignme
         run(member.close())
 
 
+@pytest.mark.slow
 def test_a_selection_of_topics_limits_the_groups_and_their_totals(cli):
     selected, other = cli.topic("abc", "d"), cli.topic("abcde", "fg")
     for group, topic in (("both", selected), ("both", other), ("other", other)):
@@ -87,6 +91,7 @@ def test_a_selection_of_topics_limits_the_groups_and_their_totals(cli):
     assert rows_of(cli.run("groups", "--topic", selected, terminal=True), "both")[0][-2:] == ["2", "1"]
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(("committed", "age_s"), [(0, 5), (1, 2), (2, None)])
 def test_only_verbose_json_has_the_age_of_the_first_uncommitted_record(cli, committed, age_s):
     topic, run = cli.topic("a"), cli.kafka.universe.run
@@ -126,6 +131,7 @@ def test_an_age_that_is_unknown_differs_from_none(capsys, lag, found, in_json, i
     assert printed(as_json=False).endswith(f"\t{in_table}\n")
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize(("name", "code", "text"), [("", 2, "GROUP is empty"), ("list", 0, "")])
 def test_an_empty_name_and_list_mean_a_group_only_if_it_exists(name, code, text):
     with simulated_commands() as cli:

@@ -21,6 +21,8 @@ from tests.cli.changes.table import OTHER_COMMANDS, REFUSED, SETTINGS, TABLE, WI
 from tests.helpers.command_tree import native_commands
 from tests.helpers.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 SELECTOR = re.compile(r"<(?P<option>--\S+ |)(?P<value>\S+)\|(?P<second>\S+)>")
 ROWS = [(scene, line) for scene, rows in TABLE.items() for line in rows]
 
@@ -109,7 +111,6 @@ class Trial:
             self._before = None
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "row"), ROWS, ids=[line for _, line in ROWS])
 def test_command_changes_only_what_it_selects(scene_of, kind: type[Scene], row: str) -> None:
     preparation, _, marked = row.rpartition(" && ")

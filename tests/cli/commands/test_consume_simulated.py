@@ -28,6 +28,7 @@ def cli():
         yield commands
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(
     ("terminal", "arguments", "screen"),
     [
@@ -44,6 +45,7 @@ def test_only_the_default_format_on_a_terminal_shows_payloads_after_one_note(cli
     assert (result.screen, PAYLOAD_NOTE in result.out) == (screen, False)
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize(
     ("terminal", "arguments", "printed"),
     [
@@ -58,6 +60,7 @@ def test_values_are_decoded_on_a_terminal_or_on_request(cli, terminal, arguments
     assert cli.run("consume", topic, "--from-start", *arguments, terminal=terminal)[:3] == (0, printed, "")
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("with_schema", [(), ("key",), ("value",), ("key", "value")])
 def test_a_terminal_marks_each_plain_part_that_has_a_subject(cli, monkeypatch, with_schema):
     async def look_up(_, subject):
@@ -80,6 +83,7 @@ def test_a_key_is_decoded_although_the_value_is_plain(cli):
     assert cli.run("consume", topic, "--from-start", "--registry", REGISTRY_URL).out == '{"price": 7}\ta\n'
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize(
     ("arguments", "printed"),
     [
@@ -132,6 +136,7 @@ def before_first_poll(monkeypatch):
     return actions
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(
     ("arguments", "output", "code", "printed", "committed"),
     [
@@ -154,6 +159,7 @@ def test_an_export_ends_although_its_position_has_passed_the_end_that_it_found(c
     assert (result.code, result.out, offsets) == (0, "a\nb\nc\n", [3])
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("new_values", ["", "x", "xyz"])
 def test_an_export_fails_without_output_if_its_ends_belong_to_an_earlier_topic(cli, before_first_poll, new_values):
     topic = cli.topic("ab")
@@ -169,6 +175,7 @@ def test_an_export_fails_without_output_if_its_ends_belong_to_an_earlier_topic(c
     assert f"topic {topic} was recreated" in result.err
 
 
+@pytest.mark.slow
 def test_a_member_commits_its_position_again_after_its_group_was_deleted(cli):
     topic = cli.topic("ab")
 

@@ -236,6 +236,7 @@ def test_verify_does_not_require_epochs_below_the_log_start_offset(tmp_path: Pat
     assert dump_lines(tmp_path / "topic-0", "--verify") == ["No problems found."]
 
 
+@pytest.mark.slow
 def test_verify_accepts_a_compacted_log(tmp_path: Path) -> None:
     history = History(disk=RealDisk(), directory=str(tmp_path / "topic-0"), index_interval_bytes=300)
     for number in range(100):
@@ -256,6 +257,7 @@ def overwrite(path: Path, position: int, data: bytes) -> None:
     path.write_bytes(content)
 
 
+@pytest.mark.quick_sample(one_in=7)
 @pytest.mark.parametrize(
     ("name", "position", "data", "what"),
     [
@@ -286,6 +288,7 @@ def test_verify_detects_corrupt_segments_and_indexes(
     assert any(problem["path"] == str(log / name) and what in problem["what"] for problem in problems)
 
 
+@pytest.mark.slow
 def test_verify_detects_corrupt_and_inconsistent_producer_snapshots(log: Path) -> None:
     snapshots = sorted(log.glob("*.snapshot"))
     overwrite(snapshots[0], 20, b"\xff")
@@ -306,6 +309,7 @@ def test_verify_detects_overlapping_segments(log: Path) -> None:
     assert "the segment starts below offset" in dump_log(log, "--verify").output
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(
     ("name", "what"),
     [

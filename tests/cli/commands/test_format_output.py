@@ -12,6 +12,7 @@ from click.testing import CliRunner
 from blumfeld.cli.main import cli
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(
     ("options", "formatted", "listening"),
     [

@@ -36,6 +36,7 @@ def test_each_line_is_written_once_and_in_order_to_the_partition_of_its_key(cli,
     assert [(record.partition, int(record.value)) for record in stored] == expected
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(
     ("schemas", "arguments", "has_hint"),
     [
@@ -56,6 +57,7 @@ def test_plain_values_in_a_topic_with_a_schema_cause_one_hint(cli, schemas, argu
     assert [line for line in result.screen if "Hint" in line] == [f"{hint} {REGISTRY_URL}"] * has_hint
 
 
+@pytest.mark.quick_sample(one_in=7)
 @pytest.mark.parametrize(
     ("moment", "schemas", "error"),
     [
@@ -100,6 +102,7 @@ def test_no_record_is_written_with_a_schema_id_of_an_earlier_cluster(cli, monkey
     assert (error or "Produced 1 record") in result.err
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize(
     ("partitions", "written", "later"),
     [((0, 0, 0), [b"1"], ""), ((0, 1, 0), [b"1", b"3"], "; 1 later record(s) had already been sent")],

@@ -52,6 +52,7 @@ def test_the_log_of_a_foreground_process_is_in_its_terminal(tmp_path, monkeypatc
     )
 
 
+@pytest.mark.quick_sample(one_in=7)
 @pytest.mark.parametrize(
     ("options", "listed"),
     [

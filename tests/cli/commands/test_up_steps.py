@@ -88,6 +88,7 @@ def test_options_that_contradict_each_other_start_nothing(up, line, message):
     assert (result.exit_code, message in result.stderr, up.records) == (2, True, None), result.output
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(
     ("line", "restart_command"),
     [
@@ -127,6 +128,7 @@ def test_a_token_issuer_counts_as_a_service_of_the_supervisor(up, option, has_is
     assert up.calls.Supervisor.call_args.kwargs["has_services"] == has_issuer
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("options", ["", "--console", "--registry", "--console --registry"])
 def test_the_servers_of_a_cluster_are_started_recorded_and_stopped(up, options):
     has_console, has_registry = "--console" in options, "--registry" in options
@@ -178,6 +180,7 @@ def test_an_option_without_effect_gives_a_warning(up, options, warning):
     assert (warning in printed, bool(printed)) == (True, bool(warning)), printed
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("options", ["", "--node 2"])
 def test_the_warnings_about_saved_settings_are_printed(up, options):
     succeed(up, f"{STORED} --set num.partitions=4")
@@ -188,6 +191,7 @@ def test_the_warnings_about_saved_settings_are_printed(up, options):
     ]
 
 
+@pytest.mark.quick_sample(one_in=7)
 @pytest.mark.parametrize(
     ("option", "listeners", "host", "port"),
     [
@@ -208,6 +212,7 @@ def test_the_registry_takes_from_its_variable_only_what_the_option_leaves_open(u
     assert ("port 8081 is in use" in printed) == (port is None)  # the fake registry has another port
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("has_schemas", [False, True])
 @pytest.mark.parametrize("option", ["", "--registry 7100"])
 def test_a_seed_adds_a_registry_only_for_its_schemas_and_keeps_a_given_address(up, has_schemas, option):
@@ -225,6 +230,7 @@ def test_a_foreground_node_keeps_its_terminal_and_has_a_ready_file_only_on_reque
     assert (up.record.log, up.calls.leave_terminal.called) == (None, False)
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("exit_code", [0, 1])
 @pytest.mark.parametrize("has_other_ended", [False, True])
 def test_the_ready_file_of_another_cluster_returns_only_after_a_failed_start(up, exit_code, has_other_ended):
@@ -247,6 +253,7 @@ def test_detach_passes_on_all_arguments(up):
     assert not up.calls.serve.called
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(
     ("options", "timeout_ms"),
     [
@@ -285,6 +292,7 @@ def test_the_record_of_a_background_node_keeps_the_cause_of_its_failure(up, erro
     assert [node.cause for record in records.read_all_records() for node in record.nodes] == [cause]
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("has_console", [False, True])
 @pytest.mark.parametrize("own_url", [None, "http://own.invalid"])
 def test_a_node_that_rejoins_its_supervisor_uses_its_registry_and_console(up, has_console, own_url):
@@ -322,6 +330,7 @@ def test_a_serving_node_records_its_port_and_is_quiet_while_its_cluster_stops(up
     assert up.record.nodes[0].addresses[0][1] == 7001
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(
     ("properties", "options", "arguments"),
     [
@@ -337,6 +346,7 @@ def test_a_start_command_is_recorded_only_if_the_node_returns_with_its_data(up, 
     assert up.record.start_command == expected
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("obstacle", ["running", "repair", "port"])
 def test_a_start_on_data_or_ports_that_are_in_use_is_refused(up, obstacle, monkeypatch):
     succeed(up, STORED)
@@ -393,6 +403,7 @@ def test_security_files_are_private_and_recorded(up, data):
     assert up.calls.ConsoleProcess.call_args.kwargs["secured"] == "cluster"
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(
     ("line", "ports"),
     [(ONE, [7001]), (TWO, [7001, 7002]), ("--ports 7001,7003,7005", [7001, 7003, 7005])],

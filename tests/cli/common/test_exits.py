@@ -122,6 +122,7 @@ def test_a_process_that_the_signal_cannot_end_exits_with_the_code_of_a_shell(pla
     assert raised.called == (platform == "linux")
 
 
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize(
     ("line", "is_busy", "ends"),
     [

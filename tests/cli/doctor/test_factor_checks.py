@@ -12,6 +12,8 @@ from blumfeld.testing import Cluster
 from blumfeld.testing.simulation import SimulatedCluster, Universe
 from tests.cli.shell import blumfeld
 
+pytestmark = pytest.mark.slow
+
 OFFSETS = "offsets.topic.replication.factor"
 OTHERS = [
     f"{prefix}.replication.factor" for prefix in ("transaction.state.log", "share.coordinator.state.topic", "default")
@@ -51,7 +53,6 @@ def entry(name, value, source=ConfigSource.DEFAULT):
     return ConfigEntry(name, value, source, is_own=False, is_read_only=True, is_secret=False, documentation="")
 
 
-@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(
     ("configs", "expected"),
     [
@@ -71,7 +72,6 @@ def test_the_configs_of_each_broker_decide(monkeypatch, configs, expected):
     assert check({}) == expected
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("name", "status", "exit_code"), [(OFFSETS, "problem", 1), (OTHERS[-1], "warning", 0)])
 def test_the_exit_code_and_the_fix(name, status, exit_code):
     with Cluster(config={name: 2}) as cluster:

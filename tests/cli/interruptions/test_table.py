@@ -129,7 +129,7 @@ def test_a_waiting_command_ends_as_its_row_says(row, number, data, tmp_path, cap
         assert errors.count(WARNING) == (expected.message == WARNING)
 
 
-@pytest.mark.quick_sample(one_in=4)
+@pytest.mark.slow
 @pytest.mark.parametrize("line", AT_EACH_REQUEST)
 def test_no_step_turns_a_signal_into_success(cluster, line, monkeypatch):
     send, remaining = NodeClient.send, 0

@@ -35,6 +35,7 @@ def test_a_command_line_has_the_same_effect_as_with_kafka(cli, case):
     assert observe(cli.kafka, case, run) == case["kafka"] | {"output": output}
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(
     ("arguments", "output", "code", "printed", "committed"),
     [
@@ -52,6 +53,7 @@ def test_a_group_commits_the_records_that_the_summary_counts(cli, arguments, out
     assert f"Processed a total of {committed} messages" in result.err
 
 
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize("limit", [1, 99, 100, 101, 150, 250])
 def test_the_limit_holds_across_writes(cli, limit):
     values = [str(number) for number in range(250)]

@@ -53,6 +53,7 @@ async def test_later_batches_rotate_through_the_partitions_that_have_a_leader_no
     assert [await next_partition(producer) for _ in range(4)] == [3, 0, 1, 3]
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize(("partitions", "requests"), [(30, 10 * 30), (300, 2 * 300)])
 async def test_lines_for_many_partitions_are_sent_in_larger_batches(partitions, requests):
     producer, sent = RandomStartProducer(Metadata(*[1] * partitions)), []
@@ -73,6 +74,7 @@ async def test_lines_for_many_partitions_are_sent_in_larger_batches(partitions, 
     assert [number for batch in sent for number in batch if number % partitions == 7] == [*range(7, 5000, partitions)]
 
 
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize("stops", [False, True])
 @pytest.mark.parametrize("partitions", [40, 100, 300])
 async def test_merged_batches_report_the_same_lines_and_write_no_fewer(monkeypatch, partitions, stops):

@@ -76,6 +76,7 @@ def test_a_key_is_checked_after_a_value_that_needs_no_lookup(capsys):
     assert "belongs to orders-value and not to orders-key" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_produce_warns_of_an_unknown_id_and_sends_the_record_unchanged():
     with simulated_commands() as cli:
         topic = cli.topic(schemas=['"int"'])

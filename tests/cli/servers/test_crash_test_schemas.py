@@ -46,6 +46,7 @@ def decoded(schema_id):
     return {"value": {"cups": 3}, "value_schema_id": schema_id} | raw(schema_id)
 
 
+@pytest.mark.quick_sample(one_in=10)
 @pytest.mark.parametrize(
     ("fields", "sent_id", "warning"),
     [
@@ -68,6 +69,7 @@ def test_the_id_that_is_sent(serde, capsys, fields, sent_id, warning):
     assert errors.count("Warning") == bool(warning)
 
 
+@pytest.mark.slow
 def test_the_id_of_a_key_does_not_affect_the_value(serde):
     message = encode(serde, decoded(OTHER) | {"key": "a", "key_schema_id": UNKNOWN})
     assert message.key == write_schema_id(KEY) + b"\2a"
@@ -87,6 +89,7 @@ def test_a_protobuf_value_keeps_its_message_type(serde):
     assert serde.decode(message.value).message == "B"
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize(
     ("topic", "fields", "error"),
     [

@@ -71,6 +71,7 @@ def follow(up, advice):
     return start(up, shlex.join(words[program + 3 :]), dict(word.split("=", 1) for word in words[:program]))
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("services", ["", "--registry --console 7300 --control-port 7400 --ready-file ready.json"])
 @pytest.mark.parametrize(
     ("line", "variables"),
@@ -104,6 +105,7 @@ def test_the_advised_command_starts_the_same_nodes_and_services(up, line, variab
     assert (up.record.start.ready_file, up.record.start.options) == (before.start.ready_file, before.start.options)
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(("option", "repeated"), [("", []), ("--port 0", []), ("--port 7001", ["--port", "7001"])])
 def test_one_node_with_its_own_listeners_repeats_only_a_fixed_first_port(up, option, repeated):
     start(up, "--data data --brokers 2 --port 7001", LISTENERS)
@@ -127,6 +129,7 @@ def test_the_registry_that_a_seed_has_implied_returns_without_the_seed(up):
     assert advice_for(up).endswith("/data' --registry`.")
 
 
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize(
     ("variables", "needs_directory"),
     [
@@ -143,6 +146,7 @@ def test_the_command_changes_the_directory_only_for_a_relative_path(up, variable
     assert (f"`(cd {shlex.quote(os.getcwd())} && " in advice_for(up)) == needs_directory
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(
     ("options", "variables", "port"),
     [
@@ -165,6 +169,7 @@ def test_a_control_port_from_set_is_named_because_the_directory_does_not_keep_it
     assert "--control-port" not in advice_for(up)
 
 
+@pytest.mark.slow
 def test_a_ready_file_whose_directory_was_removed_is_omitted(up):
     os.mkdir("temp")
     start(up, "--data data --port 7001 --ready-file temp/ready.json")
@@ -173,6 +178,7 @@ def test_a_ready_file_whose_directory_was_removed_is_omitted(up):
     assert "--ready-file" not in advice_for(up)
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(
     ("variables", "has_command"),
     [
@@ -186,6 +192,7 @@ def test_a_supervisor_prints_a_restart_command_only_if_that_alone_repeats_the_st
     assert (up.calls.Supervisor.call_args.kwargs["restart_command"] is not None) == has_command
 
 
+@pytest.mark.slow
 def test_a_child_gets_the_variables_of_its_cluster_but_not_its_services(up):
     variables = RETENTION | {"BLUMFELD_CONSOLE_PASSWORD": "x"}
     start(up, "--data data --brokers 2 --port 7001 --console --control-port 7400 --ready-file ready.json", variables)
@@ -198,6 +205,7 @@ def test_a_child_gets_the_variables_of_its_cluster_but_not_its_services(up):
     assert advice_for(up, 1).endswith("--node 1 --control-port 0`.")
 
 
+@pytest.mark.quick_sample(one_in=7)
 @pytest.mark.parametrize(
     ("options", "variables"),
     [
@@ -223,12 +231,14 @@ def test_a_value_that_may_be_secret_is_not_recorded_and_its_variable_is_named(up
     assert advice.partition("not recorded: ")[2].removesuffix(".") == ", ".join(sorted(variables))
 
 
+@pytest.mark.slow
 def test_a_placeholder_is_recorded_instead_of_its_value(up):
     variables = {"KAFKA_CONFIG_PROVIDERS": "env", "KAFKA_BROKER_RACK": "${env:RACK}", "RACK": "s3cret"}
     assert start(up, "--data data --port 7001", variables)["broker.rack"] == "s3cret"
     assert ("s3cret" in encode(up.record), "='${env:RACK}' " in advice_for(up)) == (False, True)
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize(
     ("line", "variables"),
     [
@@ -250,6 +260,7 @@ def test_advice_without_a_command_still_has_the_variables(up):
     assert advice_for(up).endswith(": KAFKA_SSL_KEY_PASSWORD.")
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("failing", ["RegistryProcess", "serve"])
 @pytest.mark.parametrize("is_detached", [False, True])
 def test_a_failed_start_changes_neither_the_death_nor_the_advice(up, failing, is_detached):

@@ -196,6 +196,7 @@ def test_an_empty_listing_with_an_error_is_not_complete(kit, code):
     assert (kit.universe.run(report.listed()), report.is_complete) == ([], code == ErrorCode.NONE)
 
 
+@pytest.mark.slow
 @simulated(brokers=3)
 async def test_a_broker_that_refuses_connections_is_tried_again_only_during_the_retries(world):
     async def answering(gaps):

@@ -92,6 +92,7 @@ def test_too_few_brokers_is_an_error() -> None:
     assert drain(before, no_racks(1, 2, 3), [1, 2, 3], 3, 2) == {("orders", 0): (1, 2)}
 
 
+@pytest.mark.slow
 def test_rebalancing_copies_only_the_replicas_above_the_even_share() -> None:
     for seed in range(200):
         rng = random.Random(seed)

@@ -28,6 +28,7 @@ def kit():
         yield kit
 
 
+@pytest.mark.slow
 def test_committed_offsets_of_a_share_group_are_an_error(kit):
     with pytest.raises(RequestFailed, match=NOT_FOUND):
         kit.committed("couriers")
@@ -48,6 +49,7 @@ def test_a_group_without_offsets_on_a_broker_that_cannot_filter_groups_by_type(k
     assert kit.committed("another") == {}
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("method", ["assert_committed", "assert_consumed", "wait_until_consumed"])
 def test_a_wait_for_the_commit_of_a_share_group_fails_at_once(kit, method):
     with pytest.raises(RequestFailed, match=NOT_FOUND):
@@ -55,6 +57,7 @@ def test_a_wait_for_the_commit_of_a_share_group_fails_at_once(kit, method):
     assert kit.pauses == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("topic", "cause"),
     [
@@ -67,6 +70,7 @@ def test_deleting_offsets_of_a_group_without_share_state_is_an_error(kit, topic,
         kit._run(GroupOffsets(kit._cluster, "couriers", SHARE).delete_offsets({topic: None}))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("topic", "advice"), [("orders", []), ("order", ["Did you mean orders?"])])
 def test_a_command_suggests_another_topic_only_if_the_given_one_is_missing(kit, topic, advice):
     with pytest.raises(RequestFailed) as raised:

@@ -124,6 +124,7 @@ async def test_groups_blocked_by_an_open_transaction_are_listed_until_it_aborts(
     assert await world.committed() == ["first"]
 
 
+@pytest.mark.slow
 def test_a_transaction_blocks_only_where_it_has_open_records_of_its_own() -> None:
     async def check(world: Harness) -> None:
         await world.cluster.create_topic(world.topic, 2)

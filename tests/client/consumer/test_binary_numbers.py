@@ -57,6 +57,7 @@ def plain_contents(data, headers=()):
     return [Content(record), DecodedContent("t", record, schemas.Decoder([]))]
 
 
+@pytest.mark.quick_sample(one_in=8)
 @pytest.mark.parametrize("place", PLACES)
 def test_an_avro_float_is_compared_at_32_bits(place):
     field, schema, value = PLACES[place]

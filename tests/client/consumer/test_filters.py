@@ -160,6 +160,7 @@ def test_long_filters_are_handled_and_terms_are_limited() -> None:
         Filter("a " * (MAX_TERMS + 1))
 
 
+@pytest.mark.slow
 def test_deeply_nested_value_does_not_stop_the_search() -> None:
     wanted = Filter(".a=x")
     for depth in range(800, 1000):  # some depths can be parsed but not serialized again

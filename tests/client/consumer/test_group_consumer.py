@@ -96,6 +96,7 @@ async def test_group_survives_a_killed_coordinator(world: World) -> None:
     assert sum(committed.values()) == 1000
 
 
+@pytest.mark.slow
 @simulated(brokers=1)
 async def test_removed_member_loses_its_partitions_and_rejoins(world: World) -> None:
     harness = await start(world)
@@ -113,6 +114,7 @@ async def test_removed_member_loses_its_partitions_and_rejoins(world: World) -> 
     assert first.consumer.member.member_id != before.member_id
 
 
+@pytest.mark.slow
 @simulated(brokers=1)
 async def test_member_leaves_after_max_poll_interval_and_rejoins_on_poll(world: World) -> None:
     harness = await start(world)
@@ -136,6 +138,7 @@ async def test_member_leaves_after_max_poll_interval_and_rejoins_on_poll(world: 
         assert idle.member.member_id != before.member_id
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize(
     ("is_polling", "max_poll_interval_s", "expected"),
     [(True, None, [False]), (False, None, [True, "timeout"]), (True, 60, [False]), (False, 60, [True])],
@@ -171,6 +174,7 @@ async def test_only_a_rebalance_between_polls_asks_for_a_poll_and_keeps_a_given_
         await other.stop()
 
 
+@pytest.mark.slow
 @simulated(brokers=1)
 async def test_static_member_rejoins_without_rebalance_and_fences_a_duplicate(world: World) -> None:
     harness = await start(world)
@@ -190,6 +194,7 @@ async def test_static_member_rejoins_without_rebalance_and_fences_a_duplicate(wo
     await until(lambda: double.partitions == partitions, "the newer instance owns the partitions")
 
 
+@pytest.mark.slow
 @simulated(brokers=1)
 async def test_former_member_cannot_commit_and_committed_offsets_are_read_back(world: World) -> None:
     harness = await start(world)
@@ -214,6 +219,7 @@ async def test_former_member_cannot_commit_and_committed_offsets_are_read_back(w
             await consumer.poll(TIMEOUT_S, max_records=0)
 
 
+@pytest.mark.slow
 @simulated(config={"min.insync.replicas": "2"})
 async def test_offsets_commit_in_a_transaction_and_aborted_records_are_skipped(world: World) -> None:
     harness = await start(world)

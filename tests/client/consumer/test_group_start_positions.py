@@ -70,6 +70,7 @@ class Member:
         return self._universe.run(main())
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(
     ("reports_jumps", "reset", "committed", "start"),
     [
@@ -111,6 +112,7 @@ def test_a_member_that_reports_jumps_reads_an_added_partition_from_its_start(bro
     assert member.run(story) == list(range(start, END))
 
 
+@pytest.mark.quick_sample(one_in=8)
 @pytest.mark.parametrize(
     ("ending", "committed", "start", "is_jump"),
     [

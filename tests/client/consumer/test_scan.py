@@ -113,7 +113,7 @@ def test_scan_returns_every_record_once_and_in_order(
     run_in_simulation(story, seed)
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("is_backward", [False, True])
 def test_throttled_scan_misses_no_records(is_backward: bool) -> None:
     async def story(client: ClusterClient) -> None:
@@ -131,7 +131,7 @@ def test_throttled_scan_misses_no_records(is_backward: bool) -> None:
     run_in_simulation(story)
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("is_backward", [False, True])
 @pytest.mark.parametrize("fetch_bytes", [100, 100_000])
 def test_scan_reports_transaction_outcomes(
@@ -194,6 +194,7 @@ def test_scan_seeks_by_timestamp_and_reports_unreadable_batches(monkeypatch: pyt
     run_in_simulation(story)
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("may_match", [None, lambda payload: b"xx" in payload], ids=["all", "filtered"])
 def test_only_a_large_batch_is_decompressed_in_a_thread(monkeypatch: pytest.MonkeyPatch, may_match) -> None:
     sizes, in_thread, run_in_thread = [1000, budgets.SCAN_BATCH_BYTES + 1, 2000], [], scanning.run_in_thread

@@ -71,6 +71,7 @@ def matches(text, value=None, key=None, headers=()):
     return is_match
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_every_shown_path_and_value_finds_its_record(seed):
     random = Random(seed)

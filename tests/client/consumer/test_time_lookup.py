@@ -43,6 +43,7 @@ def broker_misses(monkeypatch):
     monkeypatch.setattr(Log, "offset_for_timestamp", lambda log, timestamp: LookupResult(None))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_max_timestamp", [True, False])
 def test_every_time_is_found_after_every_purge(broker_misses, monkeypatch, has_max_timestamp):
     async def supports(*_):

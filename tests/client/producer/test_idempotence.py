@@ -254,6 +254,7 @@ def run_seed(seed: int) -> set[str]:
     return seen | {fate.name for fate in fates.values()}
 
 
+@pytest.mark.slow
 def test_log_has_no_duplicates_and_matches_delivery_outcomes() -> None:
     seen = [run_seed(seed) for seed in range(600)]
     for what in ("dropped by an epoch bump", "late request", "given up", *DeliveryStatus.__members__):

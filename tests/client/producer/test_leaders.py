@@ -27,6 +27,7 @@ def send(kit, producer, partitions, **options):
     return kit.universe.run(producer.send("wide", messages, now_ms=kit._env.clock.time_ms(), **options))
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("acks", [-1, 0])
 @pytest.mark.parametrize("kind", [Producer, RandomStartProducer])
 def test_a_send_to_every_partition_looks_up_the_topic_once(kit, kind, acks):
@@ -35,6 +36,7 @@ def test_a_send_to_every_partition_looks_up_the_topic_once(kit, kind, acks):
     assert counts == {"Metadata": 1, "Produce": WIDTH}
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("is_recreated", [False, True], ids=["extended", "recreated"])
 def test_the_next_send_sees_a_changed_topic_without_a_failed_request(kit, monkeypatch, is_recreated):
     monkeypatch.setattr(leaders, "MAX_AGE_S", 3600)
@@ -50,6 +52,7 @@ def test_the_next_send_sees_a_changed_topic_without_a_failed_request(kit, monkey
     assert counts == {"Metadata": 1, "Produce": 2}
 
 
+@pytest.mark.slow
 def test_a_batch_follows_a_topic_that_changes_after_its_lookup(kit, monkeypatch):
     monkeypatch.setattr(leaders, "MAX_AGE_S", 3600)
     producer = Producer(kit._cluster)
@@ -78,6 +81,7 @@ def test_metadata_expires_and_is_then_discarded(kit):
     assert list(known._topics) == ["other"]
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("first", ["succeeds", "fails", "is cancelled"])
 @simulated(brokers=1)
 async def test_concurrent_lookups_share_one_request(world, monkeypatch, first):
@@ -101,6 +105,7 @@ async def test_concurrent_lookups_share_one_request(world, monkeypatch, first):
     assert counts == {"Metadata": 2 if first == "is cancelled" else 1}
 
 
+@pytest.mark.slow
 def test_an_idle_idempotent_producer_looks_up_a_wide_topic_once(kit):
     async def post_twice():
         producer = IdempotentProducer(kit._cluster)

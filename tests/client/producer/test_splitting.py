@@ -72,7 +72,7 @@ async def check_split(world: World, kind: str, messages: list[Message]) -> None:
         assert [values[place] for place in places] == [message.value for message in messages * 2]
 
 
-@pytest.mark.quick_sample(one_in=5)
+@pytest.mark.quick_sample(one_in=15)
 @pytest.mark.parametrize("kind", PRODUCERS)
 @pytest.mark.parametrize(
     ("config", "size"),
@@ -85,7 +85,7 @@ async def test_records_keep_their_order_and_offsets(world: World, kind: str, con
     await check_split(world, kind, numbered(60, size, partitions=2))
 
 
-@pytest.mark.quick_sample(one_in=4)
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", PRODUCERS)
 @simulated(brokers=1, config={"message.max.bytes": 20_000, "socket.request.max.bytes": MIB})
 async def test_the_brokers_limits_apply(world: World, kind: str) -> None:
@@ -93,6 +93,7 @@ async def test_the_brokers_limits_apply(world: World, kind: str) -> None:
     await check_split(world, kind, numbered(150, 8000))
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("kind", ["acks=all", "transaction"])
 @simulated(brokers=1)
 async def test_a_client_that_may_not_describe_the_topic_splits_rejected_batches(
@@ -106,7 +107,7 @@ async def test_a_client_that_may_not_describe_the_topic_splits_rejected_batches(
     await check_split(world, kind, numbered(40, 50))
 
 
-@pytest.mark.quick_sample(one_in=5)
+@pytest.mark.quick_sample(one_in=15)
 @pytest.mark.parametrize("kind", PRODUCERS[:3])
 @pytest.mark.parametrize("size", [50, 200_000], ids=["low limit", "high limit"])
 @pytest.mark.parametrize(("excess", "batches"), [(0, 1), (1, 2)])
@@ -130,6 +131,7 @@ async def test_one_large_record_among_small_ones_fails_before_any_is_written(wor
     assert await world.consume(TOPIC) == []
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("kind", ["acks=all", "transaction"])
 @simulated(brokers=1)
 async def test_a_single_large_record_gets_the_brokers_error(world: World, kind: str) -> None:
@@ -139,6 +141,7 @@ async def test_a_single_large_record_gets_the_brokers_error(world: World, kind: 
     assert failure.value.code == ErrorCode.MESSAGE_TOO_LARGE
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize(("codec", "stored"), [(Codec.GZIP, "uncompressed"), (Codec.NONE, "snappy")])
 @simulated(brokers=1)
 async def test_a_batch_that_outgrows_the_limit_on_the_broker_is_split(world: World, codec: Codec, stored: str) -> None:

@@ -281,6 +281,7 @@ def test_replacement_of_a_lost_voter_does_not_undo_a_later_removal(quorum: Quoru
     assert voter_ids_on(*quorum) == [[1, 2]] * 3
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("reported", [{}, {"high_watermark": -1}, {"high_watermark": 0}], ids=str)
 def test_removed_voter_with_a_new_disk_stays_an_observer_however_slowly_it_catches_up(quorum: Quorum, reported) -> None:
     leader, second, third = quorum.of(3, replaces_lost_voter=True).with_leader(1)

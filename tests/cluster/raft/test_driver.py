@@ -408,6 +408,7 @@ async def test_requests_after_stop_are_rejected() -> None:
 # ---------------------------------------------------------------- disks
 
 
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize("seed", range(12))
 async def test_committed_records_survive_a_power_loss(seed: int) -> None:
     machines = Machines(1, disk=lambda node_id: FaultyDisk(seed))

@@ -141,6 +141,7 @@ async def test_a_voter_in_memory_does_not_wait_for_a_stopped_one() -> None:
     await machines.stop()
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(
     ("elections", "failed"), [(0, 0), (2, 0), (0, 20)], ids=["same epoch", "higher epoch", "higher first epoch"]
 )

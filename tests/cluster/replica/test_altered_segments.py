@@ -37,7 +37,7 @@ async def values(world):
     return [record.value for record in await world.consume("orders")]
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @every_change
 @pytest.mark.parametrize("is_leader", [True, False])
 @simulated(brokers=3, config=CHECK_EVERY_SECOND)
@@ -55,6 +55,7 @@ async def test_replica_is_copied_again(world, change, is_leader):
     assert f"Another program has changed {path}" in world.universe.event_log()
 
 
+@pytest.mark.quick_sample(one_in=3)
 @every_change
 @simulated(brokers=1, config=CHECK_EVERY_SECOND)
 async def test_only_replica_continues_and_keeps_later_writes(world, change):
@@ -73,7 +74,7 @@ async def test_only_replica_continues_and_keeps_later_writes(world, change):
     assert await values(world) == [b"in an earlier segment", b"later"]
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.slow
 @every_change
 @simulated(brokers=3)
 async def test_flush_notices_the_change_before_a_write_is_acknowledged(world, change):

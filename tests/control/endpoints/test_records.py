@@ -47,6 +47,7 @@ async def test_a_controller_only_node_rejects_the_request():
         await remove_records(Mock(broker=None), offsets={})
 
 
+@pytest.mark.slow
 def test_only_a_broker_lists_end_offsets():
     with simulated_broker({}) as broker:
         broker.run(broker.create_topics("orders"))

@@ -1,10 +1,13 @@
 """Tests that a snapshot restores the offsets of each partition."""
 
+import pytest
+
 from blumfeld.client.consumer.consumer import EARLIEST
 from blumfeld.protocol.keys import ApiKey
 from tests.testing.isolation.simulated_suite import simulated_suite
 
 
+@pytest.mark.slow
 def test_a_restore_keeps_the_log_start_offset():
     records, starts = ["tea", "coffee", "milk"], {"untouched": 0, "within-a-batch": 1, "emptied": 3}
     with simulated_suite() as suite:

@@ -57,6 +57,7 @@ def fetch_parcels(client, *indexes):
     client.fetch(None, topics=[{"topic_id": "parcels", "partitions": [{"partition": index} for index in indexes]}])
 
 
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize("order", list(permutations(range(3))), ids=str)
 def test_a_member_is_kept_while_any_of_its_connections_is_open(world, order):
     clients = [world.connect() for _ in order]
@@ -70,6 +71,7 @@ def test_a_member_is_kept_while_any_of_its_connections_is_open(world, order):
     assert presences(world) == []
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize(("is_error_last", "expected"), [(True, "unknown"), (False, "departed")])
 def test_the_most_recently_used_connection_decides_once_all_are_closed(world, is_error_last, expected):
     redirected, healthy = world.connect("redirected"), world.connect()
@@ -82,12 +84,14 @@ def test_the_most_recently_used_connection_decides_once_all_are_closed(world, is
     assert presences(world) == [expected]
 
 
+@pytest.mark.slow
 def test_adding_partitions_uses_a_transactional_id(world):
     fields = {"transactional_id": "billing", "producer_id": 1, "producer_epoch": 0, "topics": []}
     world.connect().send(ApiKey.ADD_PARTITIONS_TO_TXN, {f"v3_and_below_{name}": fields[name] for name in fields})
     assert owners(world)["in_use"] == ["billing"]
 
 
+@pytest.mark.slow
 def test_reads_span_from_the_lowest_served_offset_to_the_last_high_watermark(world):
     produce(world, 3)
     for offset, expected in (3, (-1, -1)), (1, (1, 4)), (2, (1, 5)), (0, (0, 6)), (2, (0, 7)), (8, (0, 7)):
@@ -96,6 +100,7 @@ def test_reads_span_from_the_lowest_served_offset_to_the_last_high_watermark(wor
         produce(world, 1)
 
 
+@pytest.mark.slow
 def test_a_connection_shows_the_time_since_its_first_records(world):
     produce(world, 2)
     client = world.connect()
@@ -107,6 +112,7 @@ def test_a_connection_shows_the_time_since_its_first_records(world):
     assert 20 <= connection(world).receiving_s["orders"] < 21
 
 
+@pytest.mark.slow
 def test_only_records_that_are_new_to_a_connection_renew_the_time_of_a_read(world):
     produce(world, 2)
     first, second = world.connect(), world.connect()
@@ -117,6 +123,7 @@ def test_only_records_that_are_new_to_a_connection_renew_the_time_of_a_read(worl
         assert (reads(world)[0].age_s < 1) == is_new
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(
     ("received", "timestamp", "offset", "expected"),
     [
@@ -137,6 +144,7 @@ def test_a_client_skips_the_unread_records_before_the_end_offset(world, received
     assert [(found.latest_offset, found.skipped) for found in reads(world)] == [expected]
 
 
+@pytest.mark.slow
 def test_failed_and_delayed_requests_give_no_position(world):
     client = world.connect()
     world.controls[0].call("faults/add", api="list_offsets", error="NOT_LEADER_OR_FOLLOWER")
@@ -146,6 +154,7 @@ def test_failed_and_delayed_requests_give_no_position(world):
     assert (connection(world).positions, reads(world)) == (set(), [])
 
 
+@pytest.mark.slow
 def test_a_rejected_fetch_of_a_session_is_not_current(world):
     client = world.connect()
     session_id = client.fetch(0, session_epoch=0).session_id
@@ -153,6 +162,7 @@ def test_a_rejected_fetch_of_a_session_is_not_current(world):
     assert (connection(world).fetches, connection(world).current) == (2, set())
 
 
+@pytest.mark.slow
 def test_the_requests_of_the_test_kit_are_not_reads(world):
     client = world.connect("blumfeld-testing")
     list_offsets(client, LATEST)
@@ -161,6 +171,7 @@ def test_the_requests_of_the_test_kit_are_not_reads(world):
     assert client_activity.topic_reads(world.controls, "orders", ["shop"]) == ([], {"shop": set()}, {})
 
 
+@pytest.mark.slow
 def test_the_least_recently_fetched_partition_is_dropped_first(world, monkeypatch):
     monkeypatch.setattr(client_tracker, "MAX_POSITIONS", 2)
     monkeypatch.setattr(client_tracker, "MAX_PARTITIONS", 2)
@@ -193,6 +204,7 @@ def test_a_share_session_keeps_a_partition_until_it_is_forgotten_or_the_session_
     assert list(connection(world).receiving_s) == ["parcels"]
 
 
+@pytest.mark.slow
 def test_records_from_before_the_tracking_are_untracked(world):
     produce(world, 2)
     world.restart()
@@ -200,6 +212,7 @@ def test_records_from_before_the_tracking_are_untracked(world):
     assert client_activity.topic_reads(world.controls, "orders", []).untracked == {0: 2}
 
 
+@pytest.mark.slow
 def test_an_owner_does_not_accumulate_requests_or_closed_connections(world):
     member = join(world.connect())
     for _ in range(3):

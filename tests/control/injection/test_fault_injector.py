@@ -40,6 +40,7 @@ def test_only_the_released_fault_ends_its_waits_early(world, effect):
     assert control.call("faults/release", id="other") == 0
 
 
+@pytest.mark.slow
 def test_a_waiting_fetch_is_not_throttled_after_the_release(world):
     [control], client = world.controls, world.connect()
     control.call("faults/add", id="slow", throttle=60)
@@ -52,6 +53,7 @@ def test_a_waiting_fetch_is_not_throttled_after_the_release(world):
     assert client.has_response
 
 
+@pytest.mark.slow
 def test_only_the_oldest_matching_fault_fires(world):
     [control] = world.controls
     control.call("faults/add", throttle=1, times=1)

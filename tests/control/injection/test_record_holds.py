@@ -21,6 +21,7 @@ def fetching(world, client=None, offset=0):
     return client
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("is_waiting", [False, True])
 def test_records_are_held_until_every_hold_is_released(is_waiting):
     with tracked_cluster() as world:
@@ -38,6 +39,7 @@ def test_records_are_held_until_every_hold_is_released(is_waiting):
         assert client.has_response
 
 
+@pytest.mark.slow
 def test_other_clients_and_topics_are_not_held():
     with tracked_cluster() as world:
         world.kafka.produce("orders", "tea")
@@ -56,6 +58,7 @@ def test_other_clients_and_topics_are_not_held():
         assert program.has_response
 
 
+@pytest.mark.slow
 def test_a_hold_expires_unless_it_is_renewed():
     with tracked_cluster() as world:
         world.kafka.produce("orders", "tea")
@@ -68,6 +71,7 @@ def test_a_hold_expires_unless_it_is_renewed():
         assert client.has_response
 
 
+@pytest.mark.slow
 def test_a_hold_does_not_delay_or_survive_a_restart():
     with tracked_cluster() as world:
         world.kafka.produce("orders", "tea")
@@ -79,6 +83,7 @@ def test_a_hold_does_not_delay_or_survive_a_restart():
         assert world.env.clock.monotonic() - began_s < LEASE_S - 2
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize(
     "arguments", [{"topics": [1]}, {"topics": ["orders"]}, {"topics": ["orders"], "after": {"a": "b"}}, {"exempt": [1]}]
 )

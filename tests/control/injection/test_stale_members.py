@@ -2,6 +2,8 @@
 
 import struct
 
+import pytest
+
 from blumfeld.protocol.frame import decode_response
 from blumfeld.protocol.keys import ApiKey
 from tests.helpers.tracked_cluster import JOIN, tracked_cluster
@@ -13,6 +15,7 @@ def has_records(response):
     return any(partition.records for topic in response.responses for partition in topic.partitions)
 
 
+@pytest.mark.slow
 def test_a_fetch_that_waits_during_the_eviction_gets_no_records():
     with tracked_cluster() as world:
         member, fetcher, other = world.connect(), world.connect(), world.connect("another client")

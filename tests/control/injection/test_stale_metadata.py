@@ -17,6 +17,7 @@ def error_of(client, topic, index=0):
     return client.send(ApiKey.LIST_OFFSETS, offsets_of(topic, index)).topics[0].partitions[0].error_code
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("brokers", [1, 3])
 @pytest.mark.parametrize("missing", [("bills", 0), ("orders", 99)])
 def test_an_earlier_connection_is_closed_when_it_repeats_the_request(brokers, missing):
@@ -30,6 +31,7 @@ def test_an_earlier_connection_is_closed_when_it_repeats_the_request(brokers, mi
             error_of(client, *missing)
 
 
+@pytest.mark.slow
 def test_other_clients_keep_getting_the_error():
     with tracked_cluster() as world:
         refreshing, recovering, identified = world.connect(), world.connect(), world.connect()

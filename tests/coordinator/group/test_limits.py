@@ -85,6 +85,7 @@ def test_oversized_commit_is_rejected_before_its_records_are_built() -> None:
     assert world.commit_error({("t", n): n for n in range(250)}) is ErrorCode.NONE
 
 
+@pytest.mark.slow
 def test_group_with_thousands_of_members() -> None:
     world = GroupHarness()
     ids = joined(world, 3_000)
@@ -99,6 +100,7 @@ def test_group_with_thousands_of_members() -> None:
     assert world.state() == "Empty"
 
 
+@pytest.mark.slow
 def test_costs_are_linear_in_the_number_of_members() -> None:
     """Four times the members cost about four times as much; quadratic work would cost sixteen times."""
     small = count_calls(lambda n: joined(GroupHarness(), n), 250)

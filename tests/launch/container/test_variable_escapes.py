@@ -29,6 +29,7 @@ def test_escapes_in_jaas_config(options: str, password: str) -> None:
     assert not accepts_password(config, "sam", "other")
 
 
+@pytest.mark.quick_sample(one_in=8)
 @pytest.mark.parametrize("line_end", ["\n", "\\n", "\\\n", "\\n\\\n"])
 @pytest.mark.parametrize("rule", [r"RULE:^CN=(\\w+)$/$1/,DEFAULT", r"RULE:^CN=(\w+)$/$1/,DEFAULT"])
 def test_escapes_in_pem_values_and_mapping_rules(tmp_path: Path, line_end: str, rule: str) -> None:

@@ -53,6 +53,7 @@ def test_lines_beyond_the_burst_are_suppressed(scene: LimitedLogger) -> None:
     assert len(scene.lines) == BURST
 
 
+@pytest.mark.slow
 def test_limit_is_per_statement_and_applies_to_tracebacks(scene: LimitedLogger) -> None:
     scene.warn(BURST + 1)
     scene.fail(BURST + 100)

@@ -375,6 +375,7 @@ def test_the_supervisor_names_a_slow_child_and_waits_for_it(machine, printed, sh
     assert printed() == [f"{waiting} ({15 * (n + 1)} s so far; it is killed after 600 s)" for n in range(reports)]
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(("is_detached", "by_down"), [(True, True), (True, False), (False, True)])
 def test_stuck_children_are_killed_together_and_recorded(machine, printed, is_detached, by_down):
     cluster = Cluster(machine, 3, is_detached=is_detached)

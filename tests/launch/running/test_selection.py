@@ -89,6 +89,7 @@ def test_a_locked_directory_must_belong_to_a_running_cluster(machine, tmp_path, 
         assert found == (state and "id")
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.skipif(bind_error("::1", 0) is not None, reason="needs IPv6")
 @pytest.mark.parametrize(
     ("is_running", "owner", "expected"),

@@ -49,6 +49,7 @@ async def test_an_accepted_password_replaces_the_saved_one(restart):
     assert await changed_passwords.explain_failure(restart({}), SERVERS) is None
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("given", [{"ann": "wrong"}, {"bob": "wrong"}, {"ann": "ann-rotated", "bob": "wrong"}])
 async def test_a_wrong_password_changes_no_file(restart, tmp_path, given):
     salted = ["nodes.json"]
@@ -70,6 +71,7 @@ async def test_a_restart_can_repeat_a_seed_whose_password_is_out_of_date(restart
     assert "The seed has a password for ann that the cluster refuses" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 async def test_the_test_kit_can_repeat_a_seed_whose_password_is_out_of_date(restart, capsys):
     seeded = {"ann": "ann-initial"}
     restart({NODES: "secret"}, is_new=True, seeded=seeded)

@@ -109,6 +109,7 @@ def encode_values(client, values, *, topic="t", copied=()):
     return [record.value for record in loaded.records], warnings
 
 
+@pytest.mark.slow
 def test_each_record_is_kept_or_encoded_on_its_own(client):
     kept = [None, OTHER + b"\1", OLDER + b"\2", LATEST + b"\4"]
     values, warnings = encode_values(client, [*kept, b"3", b"4"], copied=[stored_schema("other", 4, '"boolean"')])
@@ -144,6 +145,7 @@ def test_a_refusal_names_the_record_and_its_cause(client, value, cause):
         encode_values(client, [b"3", value], copied=[stored_schema("t-value", 5, '"null"')])
 
 
+@pytest.mark.slow
 def test_a_seed_writes_the_encoded_records():
     seed = read_seed({"schemas": {"orders-value": {"schema": '"int"'}}, "topics": {"orders": {"records": ["3"]}}})
     with simulated_kafka() as kafka:

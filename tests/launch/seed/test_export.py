@@ -64,6 +64,7 @@ def seed_numbers(kafka, names, lengths):
     kafka.seed({"topics": {name: {"partitions": len(lengths), "records": records} for name in names}})
 
 
+@pytest.mark.slow
 def test_partitions_share_a_fetch_and_topics_share_their_offset_lookups():
     names, lengths = [f"t{number:02}" for number in range(21)], [20, 0, 1, 3]
     with simulated_kafka() as kafka:
@@ -73,6 +74,7 @@ def test_partitions_share_a_fetch_and_topics_share_their_offset_lookups():
         assert (counts["Fetch"], counts["ListOffsets"], counts["Metadata"]) == (21, 2 * 3, 1 + 2 + 21)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shares_lookups", [True, False])
 def test_only_an_open_transaction_causes_a_warning(monkeypatch, capsys, shares_lookups):
     monkeypatch.setattr(export, "TOPICS_PER_OFFSET_LOOKUP", 2)
@@ -99,6 +101,7 @@ def test_each_broker_is_asked_only_for_the_partitions_that_it_leads():
     assert by_leader(topics) == {0: {"a": [0, 2]}, 1: {"a": [1], "b": [0]}, 2: {"b": [1]}}
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("fault", ["lost connection", "omitted partition", "start before the log"])
 def test_a_topic_whose_shared_offsets_are_unusable_is_exported_whole(monkeypatch, fault):
     async def faulty(*arguments, list_offsets=export.list_offsets, **options):

@@ -88,6 +88,7 @@ def test_the_progress_names_the_first_topic_of_each_batch(kit, monkeypatch):
     assert steps == [f"loading the seed's topic {name}" for name in "aacc"]
 
 
+@pytest.mark.slow
 def test_topics_without_records_share_their_requests(kit, monkeypatch):
     monkeypatch.setattr(loading, "BATCH_TOPICS", 10)
     topics = {f"t{number}": {"partitions": 2} for number in range(30)}
@@ -97,6 +98,7 @@ def test_topics_without_records_share_their_requests(kit, monkeypatch):
     assert all(kit.offsets(name) == {0: 0, 1: 0} for name in topics)
 
 
+@pytest.mark.slow
 def test_every_creation_gives_the_controller_the_timeout_of_the_client(kit):
     any_broker, timeouts_ms = kit._cluster.any_broker, []
 
@@ -110,6 +112,7 @@ def test_every_creation_gives_the_controller_the_timeout_of_the_client(kit):
     assert timeouts_ms == [kit._cluster.timeout_s * 1000] * 3
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("is_topic_known", [False, True])
 def test_a_batch_waits_for_exactly_the_topics_that_lack_a_leader(kit, is_topic_known):
     metadata, asked = kit._cluster.metadata, []
@@ -127,6 +130,7 @@ def test_a_batch_waits_for_exactly_the_topics_that_lack_a_leader(kit, is_topic_k
     assert asked[1:] == [["a", "b", "c"], ["b"], ["b"]]
 
 
+@pytest.mark.slow
 def test_a_topic_with_records_needs_one_request_of_each_kind_and_one_for_each_partition(kit):
     records = [{"value": str(number), "partition": number % 2, "timestamp": 5} for number in range(4)]
     topics = {
@@ -143,6 +147,7 @@ def test_a_topic_with_records_needs_one_request_of_each_kind_and_one_for_each_pa
         assert {record.timestamp == 5 for record in stored} == {number % 2 == 1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_first_request_missed", [False, True])
 def test_timestamps_are_refreshed_only_if_retention_would_soon_delete_them(kit, monkeypatch, is_first_request_missed):
     if is_first_request_missed:
@@ -178,6 +183,7 @@ def test_a_batch_has_limits(topics, sizes):
     assert [len(batch) for batch in loading._batches(read_seed({"topics": topics}).topics)] == sizes
 
 
+@pytest.mark.slow
 def test_a_kill_at_any_request_would_leave_at_most_one_topic_without_its_records(kit):
     topics = {f"t{number}": GOOD if number % 4 > 1 else {} for number in range(40)}
     any_broker, broker = kit._cluster.any_broker, kit._cluster.broker
@@ -200,6 +206,7 @@ def test_a_kill_at_any_request_would_leave_at_most_one_topic_without_its_records
     assert (max(counts), lacking) == (1, set())
 
 
+@pytest.mark.quick_sample(one_in=7)
 @pytest.mark.parametrize("undo_failure", [False, True])
 @pytest.mark.parametrize("others", [GOOD, {}], ids=["records", "no records"])
 @pytest.mark.parametrize("fault", [*BAD_SETTINGS, *BAD_RECORDS])
@@ -233,6 +240,7 @@ def test_a_topic_that_another_client_creates_meanwhile_is_left_alone(kit):
     assert record_counts(kit) == {"a": 0, "b": 0}
 
 
+@pytest.mark.slow
 def test_an_existing_topic_is_refilled_and_not_created_again(kit):
     kit.topic("b")
     kit.topic("d")

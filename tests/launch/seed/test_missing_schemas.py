@@ -33,6 +33,7 @@ def cluster():
         yield cluster
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize(
     ("user", "options", "schemas", "warning"),
     [

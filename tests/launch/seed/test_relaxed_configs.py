@@ -48,6 +48,7 @@ def clone_and_delete(kit, changes, records):
     return seed
 
 
+@pytest.mark.quick_sample(one_in=8)
 @pytest.mark.parametrize(("changes", "record"), LATER_CHANGES.values(), ids=LATER_CHANGES)
 def test_the_copy_has_the_records_and_the_configs_of_its_source(kit, changes, record):
     saved = as_fields(clone_and_delete(kit, changes, [{"key": "k", "value": "first"}, record]))
@@ -55,6 +56,7 @@ def test_the_copy_has_the_records_and_the_configs_of_its_source(kit, changes, re
     assert as_fields(exported(kit)) == saved
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("limit", "record"),
     [("1000", "v" * 300), (None, {"value": "v", "headers": {"h": "v" * 20_000}})],
@@ -66,6 +68,7 @@ def test_records_that_fit_only_in_smaller_batches_load(kit, limit, record):
     assert as_fields(exported(kit)) == saved
 
 
+@pytest.mark.slow
 def test_the_configs_are_restored_after_a_failure(kit):
     topic = {"config": {"cleanup.policy": "compact"}, "records": [{"value": "v", "partition": 5}]}
     with pytest.raises(ValueError, match="no partition 5"):
@@ -73,6 +76,7 @@ def test_the_configs_are_restored_after_a_failure(kit):
     assert exported(kit).topics[0].config == topic["config"]
 
 
+@pytest.mark.slow
 def test_a_record_near_the_limit_needs_no_permission_to_change_configs(kit, monkeypatch):
     saved = as_fields(clone_and_delete(kit, {"max.message.bytes": "1000"}, ["v" * 920]))
     change = AsyncMock(side_effect=RequestFailed(ErrorCode.TOPIC_AUTHORIZATION_FAILED, "configs of topic t"))
@@ -82,6 +86,7 @@ def test_a_record_near_the_limit_needs_no_permission_to_change_configs(kit, monk
     assert as_fields(exported(kit)) == saved
 
 
+@pytest.mark.slow
 def test_a_direct_copy_obeys_the_limits_of_its_target(kit):
     seed = clone_and_delete(kit, {"max.message.bytes": "1000"}, ["v" * 1000])
     with pytest.raises(ClientError, match="MESSAGE_TOO_LARGE"):

@@ -23,6 +23,7 @@ TOPICS = {
 }
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize(("earlier", "keys"), [([], [TOPICS["_schemas"]["records"][0]["key"]]), (["old"], ["old"])])
 def test_only_an_unused_topic_is_filled(earlier, keys):
     with simulated_kafka() as kafka:
@@ -31,6 +32,7 @@ def test_only_an_unused_topic_is_filled(earlier, keys):
         assert [record.key.decode() for record in kafka.consume("_schemas")] == keys
 
 
+@pytest.mark.slow
 def test_a_clone_to_a_running_cluster_skips_even_an_unused_topic():
     with simulated_kafka() as kafka:
         kafka.topic("_schemas")
@@ -170,6 +172,7 @@ def test_a_missing_schema_has_no_text():
     assert served_text(registry_with(), 1) is None
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(
     ("existing", "is_filled"),
     [

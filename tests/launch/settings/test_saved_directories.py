@@ -51,6 +51,7 @@ REPLACEMENTS = {
 }
 
 
+@pytest.mark.quick_sample(one_in=10)
 @pytest.mark.parametrize("how", STARTS)
 @pytest.mark.parametrize("replacement", REPLACEMENTS)
 def test_a_start_without_the_disk_is_refused_until_it_returns(tmp_path, how, replacement):
@@ -65,6 +66,7 @@ def test_a_start_without_the_disk_is_refused_until_it_returns(tmp_path, how, rep
     assert start() == ("DISK", [])
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(
     ("options", "used"),
     [

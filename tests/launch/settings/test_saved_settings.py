@@ -200,6 +200,7 @@ def test_test_cluster_does_not_save_a_setting_that_failed_its_start(tmp_path: Pa
     assert Plan.load(str(tmp_path / PLAN_FILE)).settings == (FOREVER,)
 
 
+@pytest.mark.quick_sample(one_in=3)
 def test_variable_overridden_by_a_saved_setting_is_reported(data: Path) -> None:
     start(data, settings=("log.retention.ms=5000", "num.partitions=4"))
     saved = resolve(StartOptions(data=str(data)), {"KAFKA_LOG_RETENTION_MS": "-1", "KAFKA_NUM_PARTITIONS": "4"}).saved

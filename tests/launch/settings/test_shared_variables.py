@@ -61,6 +61,7 @@ def tls() -> Iterator[ClusterSecurity]:
         yield security
 
 
+@pytest.mark.quick_sample(one_in=10)
 @pytest.mark.parametrize("name", ORDINARY)
 def test_a_value_applies_if_it_is_valid_and_is_named_either_way(name: str) -> None:
     for variable in variable_of(name), variable_of(f"cfg.{name}"):
@@ -71,6 +72,7 @@ def test_a_value_applies_if_it_is_valid_and_is_named_either_way(name: str) -> No
             assert warnings.startswith(f"The test brokers {'apply' if applies else 'ignore'} {variable} from")
 
 
+@pytest.mark.slow
 def test_a_security_value_applies_or_stops_the_start_and_secrets_stay_hidden(tls: ClusterSecurity) -> None:
     for name in SECURITY:
         for value in "", f"{SECRET} ${{env:UNSET}}", SECRET:
@@ -108,6 +110,7 @@ def test_stored_data_does_not_fall_back_to_the_default_retention(tmp_path: Path)
         shared({"KAFKA_LOG_RETENTION_MS": "a year"}, data=str(tmp_path))
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(
     "store",
     [

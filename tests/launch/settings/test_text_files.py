@@ -17,6 +17,7 @@ def test_encodings_and_line_endings_are_normalized(tmp_path: Path, encoding: str
     assert read_text_file(path) == "sam:grün\nada:x\n"
 
 
+@pytest.mark.slow
 def test_file_over_the_size_limit_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "large.txt"
     path.write_bytes(b"x" * MAX_FILE_BYTES)

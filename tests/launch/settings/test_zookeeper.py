@@ -154,7 +154,7 @@ LISTENERS = [
 ]
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("listeners", LISTENERS)
 def test_the_advice_keeps_the_listeners_and_the_id(listeners: Settings) -> None:
     prefixes = ("KAFKA_", "KAFKA_CFG_")

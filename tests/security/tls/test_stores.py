@@ -117,6 +117,7 @@ def test_pem_and_pkcs12_trust_stores_are_loaded(files: Path, given: str) -> None
     assert client_context(config).get_ca_certs(binary_form=True) == [TRUSTED]
 
 
+@pytest.mark.slow
 def test_a_pkcs12_store_is_decoded_again_only_after_a_change(files, tmp_path, monkeypatch):
     decoded, load_pkcs12 = [], pkcs12.load_pkcs12
     monkeypatch.setattr(pkcs12, "load_pkcs12", lambda *given: decoded.append(given) or load_pkcs12(*given))

@@ -164,6 +164,7 @@ def test_a_damaged_tail_that_cannot_be_copied_keeps_one_replica_offline(run, adv
     run(scenario, brokers)
 
 
+@pytest.mark.slow
 def test_a_damaged_tail_whose_copy_would_expire_is_truncated_with_a_warning(run):
     async def scenario(scene):
         await scene.start()
@@ -180,7 +181,7 @@ def test_a_damaged_tail_whose_copy_would_expire_is_truncated_with_a_warning(run)
     run(scenario, 1)
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.slow
 @ADVICE
 @pytest.mark.parametrize("brokers", [1, 2])
 def test_damaged_flushed_records_are_not_set_aside_without_room(run, advice, brokers):
@@ -264,6 +265,7 @@ async def tear_metadata_on_a_full_disk(scene):
     return node, contents
 
 
+@pytest.mark.slow
 @ADVICE
 def test_a_sole_voter_does_not_truncate_its_metadata_without_a_backup(run, advice):
     async def scenario(scene):
@@ -282,6 +284,7 @@ def test_a_sole_voter_does_not_truncate_its_metadata_without_a_backup(run, advic
     run(scenario, 1)
 
 
+@pytest.mark.slow
 def test_one_of_three_voters_truncates_its_metadata_without_a_backup(run):
     async def scenario(scene):
         node, _ = await tear_metadata_on_a_full_disk(scene)

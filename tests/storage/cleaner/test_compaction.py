@@ -478,7 +478,7 @@ def _has_data(view: bytes) -> bool:
     return not batch.is_control and batch.record_count > 0
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.quick_sample(one_in=8)
 @pytest.mark.parametrize("seed", range(8))
 def test_small_batches_are_compacted_as_by_the_general_path(seed, monkeypatch):
     def compact_twice():

@@ -9,6 +9,7 @@ from blumfeld.testing import assertions, group_progress
 from blumfeld.testing.isolation import TOPICS
 
 
+@pytest.mark.slow
 def test_only_this_tests_records_count_as_hidden_behind_an_open_transaction(suite):
     with suite.test() as kafka:
         kafka.topic("stock", partitions=2, config={"cleanup.policy": "compact"})
@@ -25,6 +26,7 @@ def test_only_this_tests_records_count_as_hidden_behind_an_open_transaction(suit
             kafka.assert_not_produced("stock", "first", read_committed=True, timeout=0)
 
 
+@pytest.mark.slow
 def test_a_late_record_in_an_open_transaction_leaves_the_topic_empty(suite):
     with suite.test():
         made_ms = suite.now_ms()
@@ -46,6 +48,7 @@ def test_a_groups_lag_omits_only_the_old_records_that_it_has_not_committed():
     assert (found.lag, found.lags) == (8, {"orders": 8, "stock": 0})
 
 
+@pytest.mark.slow
 def test_the_other_modes_do_not_read_a_topic_to_prove_that_it_was_consumed(suite):
     with suite.test(TOPICS):
         made_ms = suite.now_ms()
@@ -56,6 +59,7 @@ def test_the_other_modes_do_not_read_a_topic_to_prove_that_it_was_consumed(suite
     assert suite.notes == []
 
 
+@pytest.mark.slow
 def test_an_absence_names_this_test_and_is_reported_to_its_observers(suite, monkeypatch):
     monkeypatch.setattr(assertions, "absence_observers", [(observed := []).append])
     with suite.test() as kafka:

@@ -23,6 +23,7 @@ def test_a_block_rejects_other_modes():
         isolation.isolated("all")
 
 
+@pytest.mark.quick_sample(one_in=2)
 @BLOCK_MODES
 def test_a_block_starts_a_stopped_cluster_and_cleans_up_even_if_it_fails(suite, mode):
     suite.raw.produce("orders", "seeded")
@@ -41,6 +42,7 @@ def test_a_block_starts_a_stopped_cluster_and_cleans_up_even_if_it_fails(suite, 
         assert suite.raw.consume("stock") == []
 
 
+@pytest.mark.quick_sample(one_in=2)
 @BLOCK_MODES
 def test_a_block_within_a_test_leaves_the_topics_of_that_test_to_its_cleanup(suite, mode):
     with suite.test(mode) as kafka:
@@ -68,6 +70,7 @@ def test_a_block_evicts_consumers_at_its_end_and_the_next_block_waits_for_them(s
     assert suite.raw.topics() == ["orders"]
 
 
+@pytest.mark.slow
 def test_a_topic_that_a_consumer_created_again_belongs_to_the_test_and_not_to_its_block(suite):
     with suite.test(TOPICS) as kafka:
         suite.subscribe(kafka.topic("stock"))
@@ -79,6 +82,7 @@ def test_a_topic_that_a_consumer_created_again_belongs_to_the_test_and_not_to_it
     assert suite.raw.topics() == ["orders"]
 
 
+@pytest.mark.slow
 def test_a_block_deletes_through_a_client_of_its_own(suite, monkeypatch):
     with suite.test(TOPICS) as kafka, monkeypatch.context() as patch:
         patch.setattr(kafka, "with_timeout", lambda timeout_s: nullcontext(suite.raw))

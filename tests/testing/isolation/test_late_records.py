@@ -27,6 +27,7 @@ def earlier_ms(window_ms):
     return window_ms + 123
 
 
+@pytest.mark.slow
 def test_a_late_record_is_hidden_and_reported(suite, earlier_ms):
     with suite.test() as kafka:
         suite.raw.produce("orders", "late", key="o-1", timestamp=earlier_ms)
@@ -44,6 +45,7 @@ def test_a_late_record_is_hidden_and_reported(suite, earlier_ms):
         assert suite.report() == []
 
 
+@pytest.mark.slow
 def test_the_report_names_only_the_first_late_records(suite, earlier_ms):
     with suite.test() as kafka:
         suite.raw.produce("orders", *["late"] * (MAX_LATE_RECORDS + 1), timestamp=earlier_ms)
@@ -51,6 +53,7 @@ def test_the_report_names_only_the_first_late_records(suite, earlier_ms):
         assert len(suite.report()) == MAX_LATE_RECORDS
 
 
+@pytest.mark.slow
 def test_a_late_record_does_not_make_assert_consumed_pass(suite, earlier_ms):
     with suite.test() as kafka:
         suite.raw.produce("orders", "late", timestamp=earlier_ms)
@@ -61,6 +64,7 @@ def test_a_late_record_does_not_make_assert_consumed_pass(suite, earlier_ms):
             kafka.assert_committed("shop", "orders", timeout=0)
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("mode", ["topics", "reset"])
 def test_the_other_modes_show_a_late_record_with_a_note(suite, earlier_ms, mode):
     with suite.test(mode) as kafka:
@@ -69,6 +73,7 @@ def test_the_other_modes_show_a_late_record_with_a_note(suite, earlier_ms, mode)
     assert "was made during an earlier test" in dict(suite.notes)["late records"]
 
 
+@pytest.mark.slow
 def test_only_a_timestamp_within_an_earlier_test_is_late(suite):
     times_ms = {"before the run": suite.now_ms() - 1}
     for number in (1, 2):
@@ -82,6 +87,7 @@ def test_only_a_timestamp_within_an_earlier_test_is_late(suite):
         assert set(times_ms) - set(values(kafka.consume("orders"))) == {"test 1", "test 2"}
 
 
+@pytest.mark.slow
 def test_the_boundary_of_a_window_is_not_late(suite, window_ms):
     with suite.test() as kafka:
         for shift_ms in (-1, 0, 1):
@@ -89,6 +95,7 @@ def test_the_boundary_of_a_window_is_not_late(suite, window_ms):
         assert values(kafka.consume("totals")) == ["0"]
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("is_transactional", [False, True])
 def test_a_timestamp_that_the_service_copies_from_this_tests_input_is_not_late(suite, earlier_ms, is_transactional):
     with suite.test() as kafka:
@@ -104,6 +111,7 @@ def test_a_timestamp_that_the_service_copies_from_this_tests_input_is_not_late(s
         assert kafka.consume("totals") == []
 
 
+@pytest.mark.slow
 def test_a_record_of_a_wider_fixture_is_not_late(suite):
     with suite.test() as kafka, suite.wider_fixture():
         kafka.produce("orders", "seeded")
@@ -111,6 +119,7 @@ def test_a_record_of_a_wider_fixture_is_not_late(suite):
         assert values(kafka.consume("orders")) == ["seeded"]
 
 
+@pytest.mark.slow
 def test_a_clock_that_is_frozen_within_an_earlier_test_hides_nothing(suite, earlier_ms):
     with suite.test() as kafka:
         with freeze_time(datetime.fromtimestamp(earlier_ms / 1000, UTC)):
@@ -122,6 +131,7 @@ def test_a_clock_that_is_frozen_within_an_earlier_test_hides_nothing(suite, earl
         assert kafka.consume("orders") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("date", ["2001-02-03 04:05:06.789", "2101-02-03 04:05:06.789"])
 def test_a_clock_that_is_frozen_elsewhere_still_hides_a_late_record(suite, earlier_ms, date):
     with suite.test() as kafka, freeze_time(date):
@@ -139,6 +149,7 @@ def test_advancing_the_clock_changes_no_tests_period(suite, earlier_ms):
             assert values(kafka.consume("orders")) == ["ahead", "at real time"]
 
 
+@pytest.mark.slow
 def test_the_time_of_a_broker_that_an_earlier_test_has_frozen_is_not_late(suite):
     with suite.test() as kafka:
         kafka.topic("audit", config={"message.timestamp.type": "LogAppendTime"})
@@ -151,6 +162,7 @@ def test_the_time_of_a_broker_that_an_earlier_test_has_frozen_is_not_late(suite)
         assert values(kafka.consume("orders")) == ["produced"]
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("is_committed", [False, True])
 def test_a_late_record_in_a_transaction_is_hidden(suite, earlier_ms, is_committed):
     with suite.test() as kafka:
@@ -162,6 +174,7 @@ def test_a_late_record_in_a_transaction_is_hidden(suite, earlier_ms, is_committe
             kafka.assert_not_produced("orders", read_committed=read_committed, timeout=0)
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("mode", ["topics", "reset"])
 def test_a_late_record_of_a_test_without_a_fixture_is_noted(suite, mode):
     with suite.test(mode):

@@ -52,6 +52,7 @@ def test_each_kind_of_leftover_has_a_line(suite):
     assert leaked_state.empty_topics(connection, {"gone", "half", "orders", "stock"}) == {"stock"}
 
 
+@pytest.mark.slow
 def test_every_topic_is_checked_with_the_same_requests(suite):
     connection = connection_of(suite.raw)
     counts = count_requests(connection.client)

@@ -155,6 +155,7 @@ def check_suite(modes, seed):
 SUITES = {**{mode: [mode] for mode in MODES}, "mixed": [*MODES, RECORDS]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "seed"), [("topics", 0), ("reset", 0), (RECORDS, 0), ("mixed", 2), ("mixed", 12)])
 def test_each_mode_keeps_and_removes_what_the_model_does(name, seed):
     check_suite(SUITES[name], seed)

@@ -13,6 +13,7 @@ POLICIES = pytest.mark.parametrize("policy", ["delete", "compact", "compact,dele
 LOST_SEEDS = "the seeded records of {} were removed, because an earlier test wrote to their partition"
 
 
+@pytest.mark.slow
 @POLICIES
 def test_reads_begin_after_the_records_of_earlier_tests(suite, policy):
     with suite.test() as kafka:
@@ -28,6 +29,7 @@ def test_reads_begin_after_the_records_of_earlier_tests(suite, policy):
         assert values(suite.raw.consume("stock")).count("old") == (0 if policy == "delete" else 2)
 
 
+@pytest.mark.slow
 @POLICIES
 def test_a_search_by_timestamp_finds_only_this_tests_records(suite, policy):
     base_ms = suite.now_ms() - 60_000
@@ -42,6 +44,7 @@ def test_a_search_by_timestamp_finds_only_this_tests_records(suite, policy):
         assert (kafka.offsets("stock", EARLIEST), kafka.offsets("stock")) == ({0: 1}, {0: 3})
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("count", [1, 2, 3])
 def test_a_topic_that_is_created_again_has_no_old_records(suite, count):
     with suite.test() as kafka:
@@ -55,6 +58,7 @@ def test_a_topic_that_is_created_again_has_no_old_records(suite, count):
         assert kafka.consume("orders") == suite.raw.consume("orders") == []
 
 
+@pytest.mark.slow
 def test_a_record_between_two_tests_is_removed(suite):
     with suite.test():
         pass
@@ -63,6 +67,7 @@ def test_a_record_between_two_tests_is_removed(suite):
         assert kafka.consume("orders") == suite.raw.consume("orders") == []
 
 
+@pytest.mark.slow
 def test_commit_assertions_need_a_record_of_this_test(suite):
     with suite.test() as kafka:
         kafka.produce("orders", "old")
@@ -83,6 +88,7 @@ def test_commit_assertions_need_a_record_of_this_test(suite):
         kafka.assert_consumed("shop", "orders", timeout=0)
 
 
+@pytest.mark.slow
 def test_a_partition_with_only_old_records_needs_no_commit(suite):
     with suite.test() as kafka:
         kafka.topic("stock", partitions=2, config={"cleanup.policy": "compact"})
@@ -93,6 +99,7 @@ def test_a_partition_with_only_old_records_needs_no_commit(suite):
         kafka.assert_consumed("shop", "stock", timeout=0)
 
 
+@pytest.mark.slow
 def test_the_records_of_a_test_do_not_outlive_it_through_a_restore(suite):
     with suite.test() as kafka:
         kafka.produce("orders", "saved")
@@ -104,6 +111,7 @@ def test_the_records_of_a_test_do_not_outlive_it_through_a_restore(suite):
         assert kafka.consume("orders") == suite.raw.consume("orders") == []
 
 
+@pytest.mark.slow
 def test_a_restore_brings_back_the_records_of_a_wider_fixture(suite):
     def seed():
         suite.kafka.produce("orders", "seeded")
@@ -131,6 +139,7 @@ def test_what_a_wider_fixture_restores_outlives_the_tests(suite):
         assert values(kafka.consume("orders")) == ["saved"]
 
 
+@pytest.mark.slow
 def test_seeded_records_stay_after_a_reset_has_brought_them_back(suite):
     suite.kafka.produce("orders", "seeded")
     with suite.test() as kafka:
@@ -142,6 +151,7 @@ def test_seeded_records_stay_after_a_reset_has_brought_them_back(suite):
         assert suite.report() == []
 
 
+@pytest.mark.slow
 def test_the_cleanup_of_the_mode_topics_is_finished_before_the_next_test(suite):
     with suite.test(TOPICS) as kafka:
         kafka.topic("stock")
@@ -155,6 +165,7 @@ def test_the_cleanup_of_the_mode_topics_is_finished_before_the_next_test(suite):
 CREATED = {"partitions": 2, "config": {"cleanup.policy": "compact,delete", "min.cleanable.dirty.ratio": "0.50"}}
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(
     "arguments",
     [
@@ -172,6 +183,7 @@ def test_topic_accepts_an_existing_topic_whose_arguments_match(suite, arguments)
         assert kafka.topic("stock", **arguments) == "stock"
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(
     ("arguments", "difference"),
     [
@@ -192,12 +204,14 @@ def test_topic_names_the_difference_from_an_existing_topic(suite, arguments, dif
     assert difference in str(failure.value)
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("mode", [TOPICS, RESET])
 def test_topic_still_rejects_an_existing_topic_in_the_other_modes(suite, mode):
     with suite.test(mode) as kafka, pytest.raises(RequestFailed, match="TOPIC_ALREADY_EXISTS"):
         kafka.topic("orders")
 
 
+@pytest.mark.quick_sample(one_in=3)
 @POLICIES
 def test_seed_fills_a_topic_that_the_isolation_has_emptied(suite, policy):
     seed = {"topics": {"stock": {"config": {"cleanup.policy": policy}, "records": [{"key": "tea", "value": "7"}]}}}
@@ -208,6 +222,7 @@ def test_seed_fills_a_topic_that_the_isolation_has_emptied(suite, policy):
             assert values(kafka.consume("stock")) == ["7"]
 
 
+@pytest.mark.slow
 def test_the_report_names_the_topics_that_have_lost_seeded_records(suite):
     for topic in ("orders", "stock"):
         suite.kafka.produce(topic, "seeded")
@@ -220,6 +235,7 @@ def test_the_report_names_the_topics_that_have_lost_seeded_records(suite):
         assert (values(kafka.consume("orders")), values(kafka.consume("stock"))) == ([], ["seeded"])
 
 
+@pytest.mark.slow
 def test_the_report_has_a_limit(suite):
     topics = [f"stock-{number:02}" for number in range(MAX_LINES + 1)]
     for topic in topics:
@@ -231,6 +247,7 @@ def test_the_report_has_a_limit(suite):
         assert suite.report() == [*map(LOST_SEEDS.format, topics[:MAX_LINES]), "and 1 more"]
 
 
+@pytest.mark.slow
 def test_the_report_names_an_open_transaction_of_a_live_client(suite):
     with suite.test():
         suite.raw.transaction("payments").produce("orders", "open")
@@ -268,6 +285,7 @@ def test_records_that_cannot_be_deleted_are_hidden_with_a_note(suite, monkeypatc
         assert suite.raw.consume("orders") == []
 
 
+@pytest.mark.slow
 def test_a_transaction_that_a_test_leaves_open_is_aborted_but_not_that_of_a_wider_fixture(suite):
     with suite.test(wider_fixture=lambda: suite.kafka.transaction("lasting").produce("menu", "tea")) as kafka:
         kafka.transaction("forgotten").produce("orders", "old")
@@ -279,6 +297,7 @@ def test_a_transaction_that_a_test_leaves_open_is_aborted_but_not_that_of_a_wide
         assert values(kafka.consume("orders", read_committed=True)) == ["new"]
 
 
+@pytest.mark.slow
 def test_records_between_two_blocks_stay_unless_a_block_has_written_to_their_topic(suite):
     with suite.isolation.isolated("records"):
         suite.kafka.produce("orders", "old")
@@ -290,6 +309,7 @@ def test_records_between_two_blocks_stay_unless_a_block_has_written_to_their_top
             assert (suite.kafka.consume("orders"), values(suite.kafka.consume("menu"))) == ([], ["tea"])
 
 
+@pytest.mark.slow
 def test_a_groups_lag_omits_the_records_of_earlier_tests(suite):
     with suite.test() as kafka:
         kafka.produce("orders", "a", "b", "c")
@@ -299,6 +319,7 @@ def test_a_groups_lag_omits_the_records_of_earlier_tests(suite):
         assert [(group.lag, group.lags) for group in kafka.groups()] == [(1, {"orders": 1})]
 
 
+@pytest.mark.slow
 def test_an_emptied_topic_causes_no_note_in_the_mode_topics(suite):
     with suite.test() as kafka:
         kafka.produce("orders", "old")

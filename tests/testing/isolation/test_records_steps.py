@@ -36,6 +36,7 @@ def take_offline(monkeypatch, client, topic, responses):
     monkeypatch.setattr(client, "metadata", without_leader)
 
 
+@pytest.mark.slow
 def test_the_end_offsets_leave_out_internal_topics_and_that_of_the_registry(suite):
     suite.commit("shop", "orders", 0, 0)
     suite.raw.produce(SCHEMAS_TOPIC, "schema")
@@ -57,6 +58,7 @@ async def test_a_leader_can_have_the_node_id_0():
     assert client.broker.call_args.args[0] == 0
 
 
+@pytest.mark.slow
 def test_the_end_offsets_are_read_again_after_an_error_of_a_partition(suite, monkeypatch):
     client, errors = connection_of(suite.raw).client, [ErrorCode.NOT_LEADER_OR_FOLLOWER]
     send = client.broker
@@ -87,6 +89,7 @@ def test_an_external_cluster_hides_all_earlier_records_and_deletes_none(suite, m
     assert (len(suite.raw.consume("orders")), suite.notes) == (3, [])
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("follows_test", [False, True])
 @pytest.mark.parametrize("has_begun", [False, True])
 def test_a_test_that_requests_the_cluster_late_keeps_records_that_may_be_its_own(suite, has_begun, follows_test):
@@ -140,6 +143,7 @@ def test_nested_wider_fixtures_keep_their_records_and_generated_topics(suite):
         }
 
 
+@pytest.mark.slow
 def test_a_written_topic_can_be_deleted_after_a_wider_fixture(suite):
     with suite.test() as kafka:
         kafka.produce("stock", "tea")
@@ -149,6 +153,7 @@ def test_a_written_topic_can_be_deleted_after_a_wider_fixture(suite):
     assert connection_of(kafka).view.starts == {}
 
 
+@pytest.mark.slow
 def test_a_generated_topic_that_cannot_be_deleted_loses_its_records(suite, monkeypatch):
     error = RequestFailed(ErrorCode.TOPIC_DELETION_DISABLED, "deleting")
     monkeypatch.setattr(connection_of(suite.kafka).client, "delete_topic", Mock(side_effect=error))
@@ -158,6 +163,7 @@ def test_a_generated_topic_that_cannot_be_deleted_loses_its_records(suite, monke
     assert suite.raw.consume(topic) == []
 
 
+@pytest.mark.slow
 def test_the_brokers_delete_before_each_test_but_after_one_only_if_it_has_written(suite):
     with suite.test() as kafka:
         kafka.produce(kafka.topic("stock", partitions=3), "tea", partition=1)
@@ -169,6 +175,7 @@ def test_the_brokers_delete_before_each_test_but_after_one_only_if_it_has_writte
     assert list(offsets.values()) == [[0, 1]]
 
 
+@pytest.mark.slow
 def test_a_failure_of_any_kind_to_read_the_offsets_fails_only_the_next_test(suite, monkeypatch):
     with suite.test():
         monkeypatch.setattr(records_mode, "read_end_offsets", Mock(side_effect=LookupError("raised by a mock")))
@@ -178,6 +185,7 @@ def test_a_failure_of_any_kind_to_read_the_offsets_fails_only_the_next_test(suit
         pass
 
 
+@pytest.mark.slow
 def test_a_topic_is_reported_for_its_lost_seeds_only_while_it_exists_and_only_for_seeds(suite):
     for topic in ("orders", "stock"):
         suite.raw.produce(topic, "seeded")
@@ -191,6 +199,7 @@ def test_a_topic_is_reported_for_its_lost_seeds_only_while_it_exists_and_only_fo
         assert ["of orders" in line for line in suite.report()] == [True]
 
 
+@pytest.mark.slow
 def test_a_partition_that_a_restore_has_emptied_has_no_seeds_to_lose(suite):
     with suite.test(TOPICS):
         suite.snapshot()
@@ -201,6 +210,7 @@ def test_a_partition_that_a_restore_has_emptied_has_no_seeds_to_lose(suite):
         assert suite.report() == []
 
 
+@pytest.mark.slow
 def test_seeds_that_a_restore_has_brought_back_can_be_lost_again(suite):
     suite.raw.produce("orders", "seeded")
     for _ in range(2):
@@ -225,6 +235,7 @@ def test_a_restore_recognizes_only_a_limited_number_of_seeded_states(suite, monk
         assert (values(kafka.consume("orders")), values(kafka.consume("stock"))) == (["first"], [])
 
 
+@pytest.mark.slow
 def test_the_live_clients_are_reported_only_during_the_test_and_up_to_twenty_lines(suite, monkeypatch):
     lines = [f"client {number}" for number in range(20)]
     monkeypatch.setattr("blumfeld.control.client_activity.remove_departed", lambda _: lines)

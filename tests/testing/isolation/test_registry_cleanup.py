@@ -25,6 +25,7 @@ def schemas(suite):
     return records and values(records)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("initial", [None, [], ["a", "b"]], ids=str)
 def test_the_topic_returns_to_its_state_before_the_test(suite, initial):
     suite.state.registry, exists = Mock(), initial is not None
@@ -45,6 +46,7 @@ def test_the_topic_returns_to_its_state_before_the_test(suite, initial):
             assert list(suite.raw.offsets(SCHEMAS_TOPIC)) == [0]
 
 
+@pytest.mark.slow
 def test_the_cleanup_is_no_call_of_a_patched_method(suite, monkeypatch):
     suite.state.registry = Mock()
     register(suite, "a")
@@ -54,6 +56,7 @@ def test_the_cleanup_is_no_call_of_a_patched_method(suite, monkeypatch):
     assert (schemas(suite), produce.called) == (["a"], False)
 
 
+@pytest.mark.slow
 def test_the_committed_schemas_from_before_a_registry_that_the_test_starts_stay(suite):
     register(suite, "a")
     transaction = suite.raw.transaction()
@@ -65,6 +68,7 @@ def test_the_committed_schemas_from_before_a_registry_that_the_test_starts_stay(
     assert schemas(suite) == ["a"]
 
 
+@pytest.mark.slow
 def test_the_topic_of_the_applications_own_registry_is_left_alone(suite):
     register(suite, "a")
     with suite.test(TOPICS):
@@ -72,6 +76,7 @@ def test_the_topic_of_the_applications_own_registry_is_left_alone(suite):
     assert schemas(suite) == ["a", "b"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("initial", [[], ["a"]], ids=str)
 def test_the_schemas_of_a_wider_fixture_outlive_the_test(suite, initial):
     suite.state.registry = Mock()
@@ -114,6 +119,7 @@ def test_only_a_topic_that_the_registry_has_just_created_is_no_error(suite, monk
         registry_cleanup.restore(suite.kafka, [])
 
 
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize(
     ("key", "value", "subjects"),
     [

@@ -38,6 +38,7 @@ def id_of(suite, topic):
     return uuid_to_text(suite.partition(topic).topic_id)
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("isolation_level", [0, 1])
 def test_a_fetch_below_the_removed_records_is_served_from_the_log_start(suite, isolation_level):
     write_in_a_test(suite)
@@ -53,6 +54,7 @@ def test_a_fetch_below_the_removed_records_is_served_from_the_log_start(suite, i
         assert fetch_each(-1, 5) == [OUT_OF_RANGE.name] * 2
 
 
+@pytest.mark.slow
 def test_a_fetch_session_that_stays_at_a_removed_offset_gets_the_new_records(suite):
     client = suite.world.connect()
     with suite.test() as kafka:
@@ -66,6 +68,7 @@ def test_a_fetch_session_that_stays_at_a_removed_offset_gets_the_new_records(sui
         assert outcome(client.fetch(None, session_id=session_id, session_epoch=3)) == 1
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("offset", [0, 3])
 @pytest.mark.parametrize("version", [4, 16])
 def test_a_parked_fetch_waits_for_the_next_record(suite, offset, version):
@@ -78,6 +81,7 @@ def test_a_parked_fetch_waits_for_the_next_record(suite, offset, version):
     assert outcome(decode_response(client._received[4:], ApiKey.FETCH, version)[1]) == 3
 
 
+@pytest.mark.slow
 def test_a_fetch_that_is_parked_during_the_removal_gets_no_error(suite):
     client = suite.world.connect()
     with suite.test():
@@ -92,6 +96,7 @@ def test_a_fetch_that_is_parked_during_the_removal_gets_no_error(suite):
     assert outcome(decode_response(client._received[4:], ApiKey.FETCH, 16)[1]) in (None, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", ["commit", "abort"])
 def test_a_transaction_that_spans_two_tests_keeps_its_outcome(suite, end):
     with suite.test():
@@ -107,6 +112,7 @@ def test_a_transaction_that_spans_two_tests_keeps_its_outcome(suite, end):
             assert values(client.consume("orders", offset=0, read_committed=True)) == expected
 
 
+@pytest.mark.slow
 def test_a_fetch_below_a_tests_own_delete_records_is_out_of_range(suite):
     client = suite.world.connect()
     for first in (0, 2):
@@ -118,6 +124,7 @@ def test_a_fetch_below_a_tests_own_delete_records_is_out_of_range(suite):
             assert outcome(client.fetch(first + 1)) == first + 1
 
 
+@pytest.mark.slow
 def test_a_restarted_broker_still_serves_a_fetch_below_the_removed_records(suite):
     write_in_a_test(suite)
     with suite.test() as kafka:
@@ -127,6 +134,7 @@ def test_a_restarted_broker_still_serves_a_fetch_below_the_removed_records(suite
         assert suite.notes == []
 
 
+@pytest.mark.slow
 def test_followers_remove_the_records_and_each_can_take_over():
     with simulated_suite(brokers=3) as suite:
         suite.kafka.topic("copied", replication_factor=3)
@@ -145,6 +153,7 @@ def test_followers_remove_the_records_and_each_can_take_over():
         assert outcome(suite.world.connect(broker=3).send(ApiKey.FETCH, fields, 12)) == OUT_OF_RANGE.name
 
 
+@pytest.mark.quick_sample(one_in=9)
 @pytest.mark.parametrize("ends", [3, "3", None, ["3"], [1.0], [True], [None], [[3]], [-1]], ids=repr)
 def test_the_endpoint_rejects_other_values_than_offsets(suite, ends):
     suite.kafka.topic("other")
@@ -154,6 +163,7 @@ def test_the_endpoint_rejects_other_values_than_offsets(suite, ends):
     assert values(suite.raw.consume("other")) == ["kept"]
 
 
+@pytest.mark.slow
 def test_the_endpoint_reports_an_offset_past_the_end_and_skips_no_later_record(suite):
     suite.kafka.produce("orders", "first")
     assert remove(suite, {id_of(suite, "orders"): [2]}) == ["orders-0: OFFSET_OUT_OF_RANGE"]
@@ -161,6 +171,7 @@ def test_the_endpoint_reports_an_offset_past_the_end_and_skips_no_later_record(s
     assert values(suite.raw.consume("orders", offset=0)) == ["first", "second", "third"]
 
 
+@pytest.mark.slow
 def test_the_endpoint_leaves_internal_topics_and_accepts_partitions_of_other_brokers(suite):
     suite.commit("shop", "orders", 0, 0)
     suite.kafka.produce("orders", "old")

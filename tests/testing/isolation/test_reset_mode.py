@@ -15,6 +15,7 @@ def reset(suite, *, follows_test=True):
     suite.isolation.modes[RESET].prepare(Circumstances(follows_test))
 
 
+@pytest.mark.slow
 def test_the_cluster_is_reset_only_after_a_test_and_also_if_that_has_stopped_it(suite):
     suite.isolation.share([RESET])
     suite.raw.produce("orders", "tea")
@@ -55,6 +56,7 @@ def test_a_reset_discards_what_the_cleanup_knew_about_the_earlier_topics(suite):
     assert suite.raw.topics() == ["orders"]
 
 
+@pytest.mark.slow
 def test_a_test_that_has_started_the_cluster_still_evicts_the_consumers_of_deleted_topics(suite):
     with suite.test(TOPICS) as kafka:
         is_member = suite.subscribe(kafka.topic("stock"))

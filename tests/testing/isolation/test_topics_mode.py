@@ -21,6 +21,7 @@ def finish(suite, mode):
     steps.end_test(is_open_to_all=False)
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("keeps_existing", [False, True])
 def test_a_topic_from_before_the_kafka_fixture_is_kept_only_on_request(suite, keeps_existing):
     with suite.test(TOPICS, fixture=lambda: suite.raw.topic("early"), keeps_existing=keeps_existing) as kafka:
@@ -43,6 +44,7 @@ def test_a_test_that_requests_the_cluster_late_owns_the_topics_of_its_periods(su
     assert (suite.raw.topics(), suite.notes) == (["initial", "orders", "wider"], [])
 
 
+@pytest.mark.slow
 def test_a_period_excludes_its_first_millisecond_and_includes_its_last(suite):
     suite.isolation.share(MODES)
     shifts = {"at-start": (0, 1), "at-end": (-1, 0), "after": (-2, -1), "before": (1, 2), "within": (-1, 1)}
@@ -71,6 +73,7 @@ def test_the_topics_of_tests_without_a_step_are_deleted_before_the_next_test(sui
     assert suite.raw.topics() == (["orders"] if has_begun else ["later", "orders"])
 
 
+@pytest.mark.slow
 def test_a_baseline_that_could_not_be_read_deletes_nothing_until_the_client_is_used(suite, monkeypatch):
     suite.isolation.share(MODES)
     steps = suite.isolation.modes[TOPICS]
@@ -111,6 +114,7 @@ def test_a_failed_deletion_causes_a_note_unless_the_topic_is_gone(suite, monkeyp
     assert ["could not delete the topic stock (TOPIC_DELETION_DISABLED)" in text for _, text in suite.notes] == expected
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(("mode", "is_open_to_all"), [(TOPICS, False), (TOPICS, True), (RESET, True)])
 def test_consumers_are_evicted_at_once_only_if_the_next_test_may_run_no_step(suite, mode, is_open_to_all):
     with suite.test(mode, is_open_to_all=is_open_to_all) as kafka:
@@ -118,6 +122,7 @@ def test_consumers_are_evicted_at_once_only_if_the_next_test_may_run_no_step(sui
     assert is_member() == (mode == RESET or not is_open_to_all)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", MODES)
 def test_the_next_test_waits_for_the_eviction_in_every_mode(suite, mode):
     with suite.test(TOPICS) as kafka:
@@ -132,6 +137,7 @@ def test_the_next_test_waits_for_the_eviction_in_every_mode(suite, mode):
     assert ("stock" in suite.raw.topics()) == (mode == RECORDS), "the recreated topic belongs to the test in between"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_records", [False, True])
 def test_a_topic_that_a_consumer_creates_again_belongs_to_the_next_test(suite, has_records):
     with suite.test(TOPICS) as kafka:
@@ -148,6 +154,7 @@ def test_a_topic_that_a_consumer_creates_again_belongs_to_the_next_test(suite, h
     assert suite.raw.topics() == ["orders"]
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("creator", ["the consumer", "a fixture"])
 def test_keeping_the_topics_of_fixtures_does_not_keep_those_that_a_consumer_creates_again(suite, creator):
     with suite.test(TOPICS) as kafka:
@@ -207,6 +214,7 @@ def test_reading_the_records_of_an_earlier_test_causes_a_note_but_reading_lastin
     assert "the record at restocked-0 offset 1" in dict(suite.notes)["late records"]
 
 
+@pytest.mark.slow
 def test_a_restore_by_the_test_removes_the_reason_for_that_note(suite):
     with suite.test(TOPICS) as kafka:
         suite.snapshot()
@@ -217,6 +225,7 @@ def test_a_restore_by_the_test_removes_the_reason_for_that_note(suite):
     assert suite.notes == []
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("mode", [TOPICS, RESET])
 def test_nothing_is_hidden_from_the_first_step_on_but_the_tests_period_counts_for_later_tests(suite, mode):
     suite.isolation.share(MODES)
@@ -233,6 +242,7 @@ def test_nothing_is_hidden_from_the_first_step_on_but_the_tests_period_counts_fo
         assert kafka.consume("orders") == []
 
 
+@pytest.mark.slow
 def test_a_restart_warns_only_about_the_existing_topics_of_active_wider_fixtures(suite):
     with suite.test(TOPICS) as kafka:
         kafka.topic("own")

@@ -16,6 +16,7 @@ def uncommitted(suite):
     return find_uncommitted(target, create_topics(connection, ["visits", "orders"])[0])
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("policy", ["delete", "compact"])
 def test_only_removed_records_beyond_a_commit_count_as_uncommitted(policy):
     with simulated_suite() as suite:

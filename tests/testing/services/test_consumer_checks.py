@@ -25,6 +25,7 @@ def verdict_after(world, body, quiet_s=1):
     return failure_of(world.test(quiet_s)(body))
 
 
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize("then", ["idle", "test reads", "return", "read briefly", "quit", "crash"])
 def test_a_program_without_a_consumer_has_five_seconds_to_read_or_exit(then):
     for case in product(["shop", None], ["pause", "leave", "disconnect"], [1, 5, 5.25]):
@@ -87,6 +88,7 @@ def test_without_the_option_a_test_makes_no_control_request():
         assert not world.broker.calls
 
 
+@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize("then", ["start", "__exit__"])
 @pytest.mark.parametrize("role", ["fetcher", "member", "producer"])
 def test_a_consumer_outside_the_processes_has_five_seconds_to_disconnect(then, role):

@@ -39,6 +39,7 @@ def test_a_pattern_settles_a_doubt(text):
         assert world.notes == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("text", "max_chars"), [(ALERT, 0), (RECORD, error_watch.MAX_CHARS)])
 def test_doubts_do_not_count_towards_the_limit(text, max_chars, monkeypatch):
     monkeypatch.setattr(error_watch, "MAX_CHARS", max_chars)

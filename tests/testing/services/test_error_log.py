@@ -182,6 +182,7 @@ def test_lines_are_found_across_reads_and_before_more_output_than_is_kept(monkey
     assert texts_of("\x1b[31mERROR\x1b[0m zwölf", PYTHON, "INFO billed\n" * 20) == [f"ERROR zwölf\n{PYTHON}"]
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("size", [1 << 20, 5 << 20])
 def test_a_long_line_keeps_its_level_and_its_cause(size):
     (text,) = texts_of(f'{{"event": "{"x" * size}", "level": "error", "error": "no cents"}}')

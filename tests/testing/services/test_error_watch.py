@@ -176,6 +176,7 @@ def test_patterns_match_the_text_of_a_json_log_with_or_without_escapes(pattern):
         assert outcome(world, line.replace("gr", "").replace("C:", "").replace("Key", ""))
 
 
+@pytest.mark.slow
 def test_many_errors_hide_no_other_one(monkeypatch):
     monkeypatch.setattr(error_watch, "MAX_CHARS", 0)
     many = "\n".join(["ERROR:root:noise"] * 2 * error_watch.MAX_ERRORS)

@@ -138,6 +138,7 @@ def scan(*chunks):
     return [(kind_of(entry), entry.text) for entry in entries], scanner.has_level
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", ["INFO ready", "ready"])
 def test_the_filters_and_the_number_of_earlier_lines_change_nothing(first, monkeypatch):
     rng, texts, filler = random.Random(0), generated_entries(), "12:00:00 x\n"

@@ -14,6 +14,7 @@ from tests.helpers.tracked_cluster import JOIN, tracked_cluster
 from tests.testing.isolation.simulated_suite import simulated_suite
 
 
+@pytest.mark.slow
 def test_missing_topics_are_created_even_if_another_client_is_faster():
     async def is_unknown(name):
         return True
@@ -29,6 +30,7 @@ def test_missing_topics_are_created_even_if_another_client_is_faster():
             inputs.create_topics(connection, ["no spaces"])
 
 
+@pytest.mark.slow
 def test_a_consumer_joins_reads_and_leaves():
     with tracked_cluster() as world:
         connection = connection_of(world.kafka)
@@ -49,6 +51,7 @@ def test_a_consumer_joins_reads_and_leaves():
         assert not reading.has_detached_consumer()
 
 
+@pytest.mark.slow
 def test_a_backlog_is_a_record_that_exists_and_is_not_committed():
     def has_backlog(*groups):
         return inputs.has_backlog(connection, ["visits", "missing"], groups, inputs.read_commits(connection))
@@ -72,6 +75,7 @@ def test_a_backlog_is_a_record_that_exists_and_is_not_committed():
             assert not has_backlog("behind")
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("is_new", [False, True], ids=["old partition", "added between the lookups"])
 def test_values_are_read_from_the_committed_offset_or_else_from_the_start(monkeypatch, is_new):
     values, offsets = [b"tea", b"coffee", b"milk"], Consumer.offsets

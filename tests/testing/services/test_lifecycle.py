@@ -99,6 +99,7 @@ class Model:
         assert self.program.state.name.startswith("CLOSED") == self.is_closed
 
 
+@pytest.mark.slow
 def test_every_transition_agrees_with_the_model(monkeypatch):
     taken, apply = set(), Program._apply
     monkeypatch.setattr(Program, "_apply", lambda self, event: taken.add((self.state, event)) or apply(self, event))

@@ -23,6 +23,7 @@ def is_ready(own, others, fetched, refetched, has_settled):
     return all(map(is_covered, PARTITIONS))
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("state", ["Stable", "PreparingRebalance", None])
 def test_every_assignment_and_set_of_fetches(state):
     assignments = SUBSETS if state else [()]

@@ -24,6 +24,7 @@ def act(world, service, body, error):
         raise error
 
 
+@pytest.mark.quick_sample(one_in=7)
 @pytest.mark.parametrize("body", ["nothing", "crash", "late crash", "raised", "wait", "kill", "start"])
 def test_a_crash_is_expected_or_raised_or_noted(body):
     for case in product([None, 0, 0.25, 1], [None, ValueError, KeyboardInterrupt], [False, True]):

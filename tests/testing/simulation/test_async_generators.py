@@ -22,6 +22,7 @@ async def orders(steps, depth):
         steps.append("closed")
 
 
+@pytest.mark.quick_sample(one_in=10)
 @pytest.mark.parametrize("depth", [1, 2])
 @pytest.mark.parametrize("way", ["break", "return", "raise", "stop", "kill"])
 def test_the_cleanup_finishes_unless_the_service_is_killed(way, depth):

@@ -14,6 +14,7 @@ from blumfeld.testing.helpers import notices
 from blumfeld.testing.simulation import World, simulated
 
 
+@pytest.mark.slow
 def test_each_seed_is_run_and_the_last_result_returned() -> None:
     seeds: list[int] = []
 
@@ -30,6 +31,7 @@ def test_each_seed_is_run_and_the_last_result_returned() -> None:
     assert seeds == [3, 5, 8]
 
 
+@pytest.mark.slow
 def test_failure_shows_the_event_log_and_the_replay_command() -> None:
     @simulated(brokers=1)
     async def test(world: World) -> None:
@@ -92,6 +94,7 @@ def test_services_can_be_stopped_killed_and_restarted() -> None:
         test()
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("is_restarted", [False, True])
 def test_pytest_timeout_ends_the_simulation(is_restarted: bool) -> None:
     """The pytest-timeout plugin raises its exception in whichever task or callback is running."""
@@ -134,6 +137,7 @@ def test_cluster_recovers_after_faults_stop() -> None:
     test()
 
 
+@pytest.mark.slow
 def test_unsupported_operations_raise_a_clear_error() -> None:
     @simulated(brokers=1)
     async def test(world: World) -> None:
@@ -179,6 +183,7 @@ def test_seeds_option_overrides_the_default_seeds(tmp_path: Path) -> None:
     assert found("--blumfeld-seeds", "7") == chosen[1:2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fate", ["dropped", "kept", "killed", "retrieved", "cancelled"])
 def test_a_dead_task_of_a_service_is_noted(monkeypatch: pytest.MonkeyPatch, fate: str) -> None:
     notes: list[str] = []
@@ -209,6 +214,7 @@ def test_a_dead_task_of_a_service_is_noted(monkeypatch: pytest.MonkeyPatch, fate
     assert all("kitchen" in note and "handle() raised KeyError('price')" in note for note in notes)
 
 
+@pytest.mark.slow
 def test_an_unprintable_exception_of_a_dead_task_fails_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     notes: list[str] = []
     monkeypatch.setattr(notices, "test_note_takers", [notes.append])
@@ -234,6 +240,7 @@ def test_an_unprintable_exception_of_a_dead_task_fails_nothing(monkeypatch: pyte
     assert "handle() raised KeyError" in notes[0]
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.version_info < (3, 14), reason="Earlier versions evaluate annotations in the definition")
 def test_annotations_are_not_evaluated() -> None:
     source = "async def test(world: Unknown) -> unknown.Result: return 'ran'"

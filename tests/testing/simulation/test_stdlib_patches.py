@@ -46,6 +46,7 @@ def _found(seed: int) -> list[object]:
     return found
 
 
+@pytest.mark.slow
 def test_time_and_randomness_follow_the_seed_and_are_restored_afterwards() -> None:
     real = [time.time, monotonic, os.urandom, random.getstate()]
     first = _found(1)
@@ -96,6 +97,7 @@ def test_other_threads_use_the_real_clock() -> None:
     assert found[0] > YEAR
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize("name", sorted({"uuid1", "uuid4", "uuid6", "uuid7", "uuid8"} & vars(uuid).keys()))
 def test_uuids_do_not_depend_on_earlier_calls(name: str) -> None:
     generate = getattr(uuid, name)

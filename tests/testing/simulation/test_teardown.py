@@ -76,6 +76,7 @@ def complaints_of(monkeypatch):
     return run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("main", [nested_clients, task_group, generators])
 def test_a_correct_service_is_quiet_whenever_it_is_killed(complaints_of, main):
     async def test(world):
@@ -91,6 +92,7 @@ def test_a_correct_service_is_quiet_whenever_it_is_killed(complaints_of, main):
     assert complaints_of(test) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("main", [forgetful, forgetful_until_the_end])
 @pytest.mark.parametrize("owner", ["service", "test"])
 def test_a_forgotten_client_still_warns_beside_a_killed_service(complaints_of, main, owner):
@@ -106,6 +108,7 @@ def test_a_forgotten_client_still_warns_beside_a_killed_service(complaints_of, m
     assert sum("Unclosed AIOKafkaProducer" in each for each in complaints_of(test)) == 1
 
 
+@pytest.mark.slow
 def test_a_service_is_quiet_if_it_is_killed_before_it_starts_its_client(complaints_of):
     async def slow_start(servers):
         producer = AIOKafkaProducer(bootstrap_servers=servers)
@@ -120,6 +123,7 @@ def test_a_service_is_quiet_if_it_is_killed_before_it_starts_its_client(complain
     assert complaints_of(test) == []
 
 
+@pytest.mark.slow
 def test_the_clients_of_a_process_that_is_no_service_are_quiet(complaints_of):
     async def test(world):
         await world.topic("orders")
@@ -218,6 +222,7 @@ SHAPES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("caught", [Exception, BaseException])  # a bare `except` catches BaseException
 def test_a_retry_loop_ends_with_the_simulation_whatever_its_cleanup_awaits(complaints_of, caught):
     retries = {}
@@ -268,6 +273,7 @@ def _interrupt(main):
     universe.close()
 
 
+@pytest.mark.quick_sample(one_in=7)
 @pytest.mark.parametrize("shape", [shape for shape in SHAPES if shape is not in_new_task])
 def test_cleanup_code_runs_up_to_its_first_await(shape):
     steps = set()
@@ -281,6 +287,7 @@ def test_cleanup_code_runs_up_to_its_first_await(shape):
     assert steps == {"before"}
 
 
+@pytest.mark.slow
 def test_only_an_object_that_nothing_else_uses_is_finalized():
     finalized = []
 

@@ -131,6 +131,7 @@ def test_killed_process_closes_and_refuses_connections(universe: Universe) -> No
     universe.run(main())
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("seed", range(4))
 def test_large_write_to_a_killed_process_resets_the_connection(seed: int) -> None:
     universe = Universe(seed)
@@ -209,6 +210,7 @@ def test_power_cut_during_a_disk_call_stops_only_that_host(universe: Universe) -
     universe.run(main())
 
 
+@pytest.mark.slow
 async def test_a_simulation_runs_inside_a_task(universe: Universe) -> None:
     caller = asyncio.current_task()
     assert universe.run(asyncio.sleep(1, "done")) == "done"

@@ -75,6 +75,7 @@ def test_seconds_that_read_as_equal_text_are_neither_lost_nor_duplicated():
         assert not twin.failures(*RESTART)
 
 
+@pytest.mark.quick_sample(one_in=10)
 @pytest.mark.parametrize(("name", "where", "field"), combinations(*FORGOTTEN))
 def test_forgotten_state_is_found(name, where, field):
     results = {outcome.result for outcome in Twin(FORMATS[name], where, FORGOTTEN[field]).outcomes(*RESTART)}
@@ -94,6 +95,7 @@ def test_the_bytes_beside_a_timestamp_are_compared(name, clock, field):
         assert twin.failures(*lives) == ({"wrong"} if field in FORGOTTEN else set())
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("name", ["struct", "little-endian", "protobuf"])
 def test_a_duration_of_control_bytes_may_grow_after_a_restart(name):
     twin = Twin(FORMATS[name], "value", lambda t: t.chance.randrange(1, 9) + 352 * bool(t.start))
@@ -170,6 +172,7 @@ def test_an_id_is_found_between_any_bytes(data):
     assert [owner.id for owner in owners] == ["o-1"]
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_random_bytes_are_not_taken_for_short_ids(seed):
     orders = [order | {"country": f"{chr(ord('a') + n)}e"} for n, order in enumerate(ORDERS)]

@@ -456,6 +456,7 @@ def test_a_change_that_does_not_repeat_is_no_finding():
     assert [outcome.result for outcome in runner.judge(runner.run(*without(5)), runner.run(ALL))] == ["unknown"]
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("spell", [lambda n: f"o-{n}", int], ids=["text", "number"])
 @pytest.mark.parametrize(
     "render",
@@ -524,6 +525,7 @@ def test_the_cause_of_a_loss_follows_from_the_record(scenario, fetches, is_commi
     assert find_cause("lost", scenario, runner.judge(record), record, runner.evidence.expectation)[0] == cause
 
 
+@pytest.mark.slow
 def test_deeply_nested_and_huge_values_are_only_text():
     assert effect("out", "[" * 100_000).fields == {"value": "[" * 100_000}
     assert len(effect("out", list(range(100_000))).fields) == 2_000

@@ -56,6 +56,7 @@ def crash(runner, chance, *, commits_first):
     return order[:handled], order[committed:], order[committed : committed + chance.randint(0, 9)]
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("name", MODELS)
 def test_a_correct_service_is_never_accused(name):
     for seed in SEEDS:
@@ -68,6 +69,7 @@ def test_a_correct_service_is_never_accused(name):
             assert [outcome for outcome in outcomes if outcome.result in KINDS] == [], f"seed {seed}"
 
 
+@pytest.mark.quick_sample(one_in=9)
 @pytest.mark.parametrize("name", MODELS)
 def test_a_loss_that_changes_the_final_effects_never_passes(name):
     reported = 0
@@ -86,6 +88,7 @@ def test_a_loss_that_changes_the_final_effects_never_passes(name):
     assert reported >= len(SEEDS) / 2
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("name", [name for name in MODELS if name.startswith("running")])
 def test_state_that_a_restart_forgets_never_passes(name):
     for seed in SEEDS:

@@ -41,6 +41,7 @@ def test_other_keys_are_no_difference_even_if_they_equal_quantities():
     assert runner.results(ALL[::-1]) == set()
 
 
+@pytest.mark.slow
 def test_the_loss_of_any_item_is_found_for_its_order():
     runner = ModelRunner(shop, ORDERS)
     record = runner.run(ALL)
@@ -49,6 +50,7 @@ def test_the_loss_of_any_item_is_found_for_its_order():
         assert (outcome.result, outcome.inputs) == ("lost", (position // 4,))
 
 
+@pytest.mark.slow
 def test_an_item_of_another_product_is_wrong():
     runner = ModelRunner(shop, ORDERS)
     *others, last = (record := runner.run(ALL)).effects
