@@ -77,6 +77,12 @@ def pytest_runtestloop(session: pytest.Session) -> Generator[None, object, objec
         return (yield)
 
 
+def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
+    """Omit the section "Kafka notes" from a passing run, because many tests make a user's mistakes on purpose."""
+    if exitstatus == pytest.ExitCode.OK:
+        session.config.pluginmanager.unregister(name="blumfeld_notes")
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
