@@ -104,6 +104,31 @@ def test_an_argument_is_dumped_like_a_plain_dict(client, orders, dump):
     assert dump(argument_of_predicate(client, orders)) == dump(ORDER)
 
 
+def test_a_predicate_with_decode_receives_plain_dicts(client, orders):
+    seen = []
+    client.assert_produced(orders, lambda order: seen.append(order) is None, decode=True)
+    (order,) = seen
+    assert order["cents"] == 0
+    for message in (order, order["first"], order["lines"][1], order["by_sku"]["tea"]):
+        assert type(message) is dict
+
+
+@pytest.mark.parametrize(
+    "schema",
+    [None, {"type": "object"}, 'syntax = "proto3"; message O { repeated L lines = 1; } message L { double kg = 1; }'],
+    ids=["JSON", "JSON Schema", "Protobuf"],
+)
+def test_a_predicate_for_a_field_receives_plain_types(client, schema):
+    topic, seen = client.topic(), []
+    if schema:
+        client.registry.register(f"{topic}-value", schema)
+    client.produce(topic, {"lines": [{"kg": 1.5}]})
+    client.assert_produced(topic, {"lines": lambda lines: seen.extend(lines) is None})
+    (line,) = seen
+    assert type(line) is dict
+    assert type(line["kg"]) is float
+
+
 def test_returned_records_are_plain_data(client, orders):
     (record,) = client.assert_produced(orders, lambda order: order["cents"] == 0, decode=True)
     assert yaml.safe_load(yaml.safe_dump(record.value)) == ORDER

@@ -128,6 +128,19 @@ def _without_defaults(value: Any) -> Any:
     return list(map(_without_defaults, value)) if isinstance(value, list) else value
 
 
+def with_plain_types(value: Any) -> Any:
+    """Replace each `WithDefaults` with a dict and each `JsonNumber` with a float, at any depth.
+
+    A predicate may use a library that checks exact types, such as DeepDiff, JMESPath or PyYAML.
+    """
+    kind = type(value)
+    if kind is dict or kind is WithDefaults:
+        return {name: with_plain_types(item) for name, item in value.items()}
+    if kind is list:
+        return list(map(with_plain_types, value))
+    return float(value) if kind is JsonNumber else value
+
+
 def read_text(value: Any, kinds: tuple[type, ...] = _TEXT_TYPES) -> Any:
     """Return the object of one of `kinds` that a string spells, or else the value itself."""
     if not isinstance(value, str):

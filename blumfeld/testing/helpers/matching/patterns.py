@@ -18,7 +18,7 @@ from typing import Any, Final, Literal
 
 from blumfeld.testing.helpers import values
 from blumfeld.testing.helpers.conditions import note_if_always_true
-from blumfeld.testing.helpers.matching.forms import Undecided
+from blumfeld.testing.helpers.matching.forms import Undecided, with_plain_types
 
 _PROBES: Final[tuple[object, ...]] = (object(), "", 0, 0.0, {}, [])
 
@@ -264,7 +264,7 @@ def predicate(function: Callable[[Any], object], path: str) -> Check:
     def accepts(actual: object) -> object:
         __tracebackhide__ = True
         nonlocal is_first
-        if inspect.iscoroutine(result := function(actual)):
+        if inspect.iscoroutine(result := function(with_plain_types(actual))):
             result.close()
             raise TypeError(problem)
         if is_first:
