@@ -8,8 +8,9 @@ from tests.sim.progress.faults import FAULTS
 from tests.sim.progress.planted_bugs import PLANTS, is_detected
 from tests.sim.progress.table import OPERATIONS, run, select
 
-QUICK_FAULTS = ("follower_is_down", "writes_are_rejected")
+QUICK_FAULTS = ("follower_is_down",)
 THOROUGH_FAULTS = (
+    "writes_are_rejected",
     "follower_cannot_fetch",
     "leader_has_no_power",
     "quorum_has_no_majority",
@@ -40,7 +41,6 @@ TIMED_OPERATIONS = (
 """The prefixes of operations that only a timer or a periodic task completes."""
 
 
-@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("fault", [*QUICK_FAULTS, *(pytest.param(f, marks=pytest.mark.slow) for f in THOROUGH_FAULTS)])
 def test_every_operation_makes_progress(fault):
     run(fault)

@@ -9,7 +9,6 @@ from blumfeld.testing.helpers import notices
 from tests.helpers.simulated_kafka import simulated_kafka
 
 
-@pytest.mark.slow
 def test_each_transaction_of_a_producer_keeps_its_own_outcome(monkeypatch):
     notes = []
     monkeypatch.setattr(notices, "note_or_log", notes.append)
