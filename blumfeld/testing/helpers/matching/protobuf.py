@@ -12,6 +12,7 @@ from collections.abc import Container
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final
 
+from blumfeld.client.like_dict import LikeDict
 from blumfeld.schemas.protobuf.descriptors import default_of, has_label, map_value
 from blumfeld.schemas.protobuf.json_printer import ANY, FREE_FORM_TYPES, TEXT_TYPES, has_own_form
 from blumfeld.testing.helpers.matching.differences import show
@@ -38,22 +39,7 @@ _WRAPPED_LONGS: Final = ("google.protobuf.Int64Value", "google.protobuf.UInt64Va
 _ANY_LABELS: Final = (ANYTHING.label, "AnyThing", "AnyThing()")
 
 
-class _LikeDict(type):
-    """The type of a class that passes for `dict`: DeepDiff compares types with `==`, and JMESPath by their names."""
-
-    def __init__(cls, *definition: Any) -> None:
-        super().__init__(*definition)
-        cls.__name__ = "dict"  # pickle finds the class by `__qualname__`
-
-    def __eq__(cls, other: object) -> bool:
-        return other is cls or other is dict
-
-    def __hash__(cls) -> int:
-        # With the hash of `dict`, the tables of the module `copy` would make plain dicts, without the defaults.
-        return id(cls)
-
-
-class StoredFields(dict[str, Any], metaclass=_LikeDict):
+class StoredFields(dict[str, Any], metaclass=LikeDict):
     """The fields that a message stores. Unlike in a plain dict, `message[name]` gives an omitted field's default.
 
     Args:
