@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from blumfeld.client.like_dict import LikeDict
+
 
 class NamedBranch(dict[str, Any]):
     """A union value in the form `{branch name: value}`."""
@@ -18,7 +20,7 @@ class NamedBranch(dict[str, Any]):
         return self[self.name]
 
 
-class UnionDict(dict[str, Any]):
+class UnionDict(dict[str, Any], metaclass=LikeDict):
     """A record or a map in a union. `branch` is the record's full name, or "map"."""
 
     def __init__(self, items: Mapping[str, Any], branch: str = "") -> None:

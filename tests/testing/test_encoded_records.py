@@ -129,6 +129,17 @@ def test_a_predicate_for_a_field_receives_plain_types(client, schema):
     assert type(line["kg"]) is float
 
 
+def test_a_record_in_an_avro_union_passes_for_a_dict(client):
+    line = {"type": "record", "name": "Line", "fields": [{"name": "cups", "type": "int"}]}
+    schema = {"type": "record", "name": "Order", "fields": [{"name": "line", "type": ["null", line]}]}
+    topic, seen = topic_with(client, schema, {"line": {"cups": 3}}), []
+    client.assert_produced(topic, {"line": lambda value: seen.append(value) is None})
+    for each in (seen[0], copy.deepcopy(seen[0]), pickle.loads(pickle.dumps(seen[0]))):
+        assert each == {"cups": 3}
+        assert operator.eq(type(each), dict)
+        assert type(each).__name__ == "dict"
+
+
 def test_returned_records_are_plain_data(client, orders):
     (record,) = client.assert_produced(orders, lambda order: order["cents"] == 0, decode=True)
     assert yaml.safe_load(yaml.safe_dump(record.value)) == ORDER
