@@ -307,14 +307,12 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         async def aclose() -> None:
             await generator.aclose()
 
-        if self.has_exited and self.universe._is_disposed:
-            return
         # A task factory could start the task eagerly, inside whatever code has dropped the generator.
         task = SimulatedTask[None](aclose(), loop=self)
         self.generator_cleanups.add(task)
         task.add_done_callback(self.generator_cleanups.discard)
         if self.has_exited:
-            self.universe._abandoned.append(task)
+            self.universe._abandon_cleanup(task)
 
     async def shutdown_asyncgens(self) -> None:
         """Wait for the cleanup of the abandoned generators. The others end with the simulation."""

@@ -33,15 +33,23 @@ _LIBRARIES: Final = frozenset({"aiokafka", "asyncio", "blumfeld"})
 """The packages whose background tasks do not show that an application was still at work."""
 _CLIENT_LIBRARIES: Final = frozenset({"aiohttp", "aiokafka", "asyncio"})
 """The packages whose finalizers only report and close connections, which have ended with their loop."""
-_MAX_INTERRUPTIONS: Final = 20
+_MAX_INTERRUPTIONS: Final = 100
 """Each `await` in cleanup code takes one interruption. A loop that catches every exception survives them all."""
 
 
-class SimulationEnded(BaseException):
-    """Interrupts an `await` of an ended process.
+class _Interruption(BaseException):
+    """Raises GeneratorExit inside an awaitable that hides its callees, such as a step of an asynchronous generator.
 
-    GeneratorExit would not do: an `await` in cleanup code turns it into a RuntimeError, which retry loops catch.
+    Throwing GeneratorExit itself would call `close` on those callees. Python decides that by the thrown class, before
+    it creates the instance.
     """
+
+    def __new__(cls, *_: object) -> _Interruption:
+        return super().__new__(SimulationEnded)
+
+
+class SimulationEnded(_Interruption, GeneratorExit):
+    """Interrupts an `await` of an ended process."""
 
 
 def dispose(tasks: list[asyncio.Task[Any]], *, has_services: bool) -> None:
@@ -60,6 +68,11 @@ def dispose(tasks: list[asyncio.Task[Any]], *, has_services: bool) -> None:
             has_other_finalizers = _finalize_clients(interrupted)
             if has_other_finalizers:
                 gc.collect()
+    unwind_all(tasks)
+
+
+def unwind_all(tasks: list[asyncio.Task[Any]]) -> None:
+    """Unwind tasks of ended processes, and remove them from the list."""
     _unwind_loops(tasks, set(map(_loop_of, tasks)))
 
 
@@ -113,13 +126,29 @@ def _unwind_loops(tasks: list[asyncio.Task[Any]], loops: set[SimulatedLoop]) -> 
 def _unwind(task: asyncio.Task[Any]) -> None:
     """Interrupt a task's coroutine until it ends."""
     coroutine: Any = task.get_coro()
-    with suppress(BaseException):  # any exception means that the coroutine has ended
-        if task in _loop_of(task).generator_cleanups and not coroutine.cr_suspended:
+    if task in _loop_of(task).generator_cleanups and not coroutine.cr_suspended:
+        with suppress(BaseException):
             coroutine.send(None)
-        for _ in range(_MAX_INTERRUPTIONS):
-            coroutine.throw(SimulationEnded())
+    if not _close(coroutine):
         # Never free this coroutine, even at exit. That would resume it without a loop, where it would retry for ever.
         ctypes.pythonapi.Py_IncRef(ctypes.py_object(coroutine))
+
+
+def _close(awaitable: Any) -> bool:
+    """Close a chain of coroutines from the inside out, and return whether it has ended.
+
+    As with `coroutine.close`, each caller gets GeneratorExit, even if its callee has caught that and returned. But an
+    `await` in cleanup code is interrupted too, where `close` would raise a RuntimeError, which retry loops catch.
+    """
+    for _ in range(_MAX_INTERRUPTIONS):
+        callee = getattr(awaitable, "cr_await", None)
+        if callee is not None and not _close(callee):
+            return False
+        try:
+            awaitable.throw(_Interruption if callee is None else GeneratorExit)
+        except BaseException:  # noqa: BLE001  any exception means that it has ended
+            return True
+    return False
 
 
 @contextmanager

@@ -33,7 +33,7 @@ from blumfeld.testing.simulation.host import Host
 from blumfeld.testing.simulation.logs import capture_logs
 from blumfeld.testing.simulation.network import Network
 from blumfeld.testing.simulation.stdlib_patches import StdlibPatches
-from blumfeld.testing.simulation.teardown import dispose
+from blumfeld.testing.simulation.teardown import dispose, unwind_all
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -214,6 +214,15 @@ class Universe:
         for task in tasks:
             task._log_destroy_pending = False  # type: ignore[attr-defined]
         self._abandoned.extend(sorted(tasks, key=hash))  # the hash is a sequence number
+
+    def _abandon_cleanup(self, task: asyncio.Task[None]) -> None:
+        """Take over the task that closes a generator of an ended process. A generator can outlive the simulation."""
+        task._log_destroy_pending = False  # type: ignore[attr-defined]
+        self._abandoned.append(task)
+        # The cleanup of one generator can abandon another, which the outer call then unwinds.
+        if self._is_disposed and asyncio.current_task(task.get_loop()) is None:
+            with _isolated():
+                unwind_all(self._abandoned)
 
     # --- The event log ---
 

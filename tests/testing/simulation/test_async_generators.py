@@ -83,3 +83,21 @@ def test_a_generator_that_the_last_statement_abandons_is_closed_and_the_callers_
         assert sys.get_asyncgen_hooks() == hooks
     assert steps == ["closing"]
     assert sys.get_asyncgen_hooks() == hooks
+
+
+@pytest.mark.parametrize("depth", [1, 2])
+async def test_a_generator_that_outlives_the_simulation_is_closed_when_it_is_dropped(depth):
+    steps, hooks, caller = [], sys.get_asyncgen_hooks(), asyncio.current_task()
+    fixture = [orders(steps, depth)]
+
+    async def test():
+        await anext(fixture[0])
+
+    with closing(Universe(0)) as universe:
+        universe.run(test())
+    assert steps == []
+
+    fixture.clear()
+    assert steps == ["closing"] * depth
+    assert sys.get_asyncgen_hooks() == hooks
+    assert asyncio.current_task() is caller

@@ -288,6 +288,57 @@ def test_cleanup_code_runs_up_to_its_first_await(shape):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("shape", SHAPES)
+@pytest.mark.parametrize("cleanup_s", [0, 1])
+def test_a_supervisor_sees_generator_exit(shape, cleanup_s):
+    seen = []
+
+    async def supervisor():
+        try:
+            await shape(lambda: asyncio.sleep(cleanup_s))
+        except GeneratorExit:
+            seen.append("closed")
+            raise
+
+    _interrupt(supervisor)
+    assert seen == ["closed"]
+
+
+@pytest.mark.parametrize("is_in_generator", [False, True])
+def test_a_service_does_not_continue_after_a_handler_that_swallows_the_interruption(is_in_generator):
+    steps = []
+
+    async def handle():
+        try:
+            await in_finally(lambda: asyncio.sleep(1))
+        except GeneratorExit:
+            steps.append("swallowed")
+
+    async def results():
+        yield await handle()
+
+    async def kitchen():
+        await (anext(results()) if is_in_generator else handle())
+        steps.append("continued")
+
+    _interrupt(kitchen)
+    assert steps == ["swallowed"]
+
+
+def test_a_service_with_many_clients_unwinds_completely():
+    released = []
+
+    async def kitchen():
+        async with AsyncExitStack() as stack:
+            stack.callback(released.append, "lock")
+            for _ in range(99):
+                stack.push_async_callback(asyncio.sleep, 1)
+            await asyncio.sleep(100)
+
+    _interrupt(kitchen)
+    assert released == ["lock"]
+
+
 def test_only_an_object_that_nothing_else_uses_is_finalized():
     finalized = []
 
