@@ -47,6 +47,18 @@ def test_a_full_disk_is_one_line(line, buffering, capsys):
     assert message.startswith("Error: Cannot write the output: No space left on device. Free some space")
 
 
+@pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs /dev/full")
+def test_failed_output_does_not_reach_the_next_file_with_its_descriptor(monkeypatch, tmp_path):
+    with open("/dev/full", "wb", 0) as full, io.TextIOWrapper(full, "utf-8", write_through=True) as stdout:
+        monkeypatch.setattr(sys, "stdout", stdout)
+        with pytest.raises(SystemExit), ending_process():
+            (replacement := sys.stdout).write("lost")
+        with (tmp_path / "next").open("wb") as file:
+            os.dup2(file.fileno(), full.fileno())
+        replacement.flush()  # as its finalizer does
+    assert (tmp_path / "next").read_bytes() == b""
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("unbuffered", ["", "1"])
 def test_output_that_is_cut_inside_its_last_write_fails(unbuffered, tmp_path):
