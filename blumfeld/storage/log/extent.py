@@ -13,6 +13,8 @@ startup compares it with the end of each flushed segment.
 Invariants:
 - A segment is deleted only after a start offset beyond it is durable in the record.
 - A missing or malformed record means unknown, never lost. The gaps that the log has then are recorded as inherited.
+- The record of a log that has never rolled only prepares its first roll. After a clean shutdown it also means unknown,
+  so that an operator or Apache Kafka may replace that log's segment.
 - A log with an unexplained gap is not opened until the loss is accepted, and its record stays unchanged until then.
 """
 
@@ -53,7 +55,10 @@ class Extent(NamedTuple):
 
     start_offset: int
     sealed_to: int
-    """The offset below which all segments are durable, so that a power failure cannot have caused a gap there."""
+    """The offset below which all segments are durable, so that a power failure cannot have caused a gap there.
+
+    It is 0 until the log's first roll has been flushed.
+    """
     compacted_to: int
     """An upper bound on the cleaner offsets that Blumfeld has checkpointed or inherited."""
     gaps: Gaps
@@ -102,7 +107,9 @@ def _to_write(log: Log, create: bool, flushed_start: int) -> Extent | None:
     stored, last = log.extent, log.segments[-1:]  # A truncation in another thread can empty the list.
     if not log.log_dir.id or not last or (stored is None and len(log.segments) == 1 and not create):
         return None  # The metadata log has no directory ID. Its snapshots show where it must start.
-    sealed_to = min(max(log.sealed_to, (stored or _INITIAL).sealed_to), last[0].base_offset)
+    recorded_sealed_to = (stored or _INITIAL).sealed_to
+    has_rolled = recorded_sealed_to > 0 or len(log.segments) > 1
+    sealed_to = min(max(log.sealed_to, recorded_sealed_to), last[0].base_offset) if has_rolled else 0
     extent = Extent(recordable_start(log, flushed_start), sealed_to, log.compacted_to, log.gaps)
     return None if extent == stored else extent
 
@@ -140,7 +147,14 @@ def discard(log: Log) -> None:
 
 # Startup
 def load(
-    log: Log, names: list[str], below_start: list[Segment], log_start_offset: int, flushed: int, *, accepts_loss: bool
+    log: Log,
+    names: list[str],
+    below_start: list[Segment],
+    log_start_offset: int,
+    flushed: int,
+    *,
+    clean: bool,
+    accepts_loss: bool,
 ) -> int:
     """Read a log's record, compare its segments with it, set `log.gaps`, and return the log start offset.
 
@@ -157,6 +171,8 @@ def load(
     log.compacted_to = max(cleaned, (stored or _INITIAL).compacted_to)
     if not log.segments:
         return log_start_offset
+    if clean and stored is not None and not stored.sealed_to:  # A clean shutdown would have flushed any roll.
+        stored = None
     known = () if stored is None else stored.gaps
     inherited_to = cleaned if stored is None or cleaned > stored.compacted_to else 0
     flushed = max(flushed, inherited_to, (stored or _INITIAL).sealed_to)

@@ -129,7 +129,7 @@ def _open(
         log.found_start_offset = max(log_start_offset, (stored_epochs or [(-1, log.segments[0].base_offset)])[0][1])
     flushed = _MAX_OFFSET if clean else max(recovery_point, accepts_gaps_below or 0)
     log_start_offset = extent.load(
-        log, names, below_start, log_start_offset, flushed, accepts_loss=accepts_gaps_below is not None
+        log, names, below_start, log_start_offset, flushed, clean=clean, accepts_loss=accepts_gaps_below is not None
     )
     below_start += _detach_below(log, log_start_offset)
     _remove_orphaned_indexes(log, names)  # Until here, an operator may still restore their segments.

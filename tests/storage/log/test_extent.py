@@ -90,6 +90,35 @@ def test_first_segment_is_missed_before_any_flush(harness):
     assert damage(harness.kill()) == "0 to 2"
 
 
+def test_segment_that_was_missed_before_any_flush_stays_missing_after_a_clean_stop(harness):
+    inline, harness.executor = harness.executor, ManualExecutor()
+    delete(four_segments(harness), 0)
+    harness.executor = inline
+    harness.kill()
+    assert damage(harness.restart()) == "0 to 2"
+
+
+@pytest.mark.parametrize("start_offset", [0, 6])
+@pytest.mark.parametrize("base_offsets", [(9,), (6, 9), (0, 9)])
+def test_segments_may_be_copied_into_a_stopped_log_that_never_rolled(harness, start_offset, base_offsets):
+    source, log = four_segments(harness), harness.manager.create("u", 0, ID_B)
+    if start_offset:
+        log.truncate_and_start_at(start_offset)
+    fill(log, clock=harness.clock)
+    harness.advance()
+    harness.restart().close(1)
+    assert Path(log.directory, extent.FILE_NAME).exists()
+
+    delete(log, "0*")
+    delete(log, leader_epoch_cache.FILE_NAME)
+    for base_offset in base_offsets:
+        shutil.copy(f"{source.directory}/{base_offset:020}.log", log.directory)
+
+    copied = [offset for base_offset in base_offsets for offset in range(base_offset, base_offset + 3)]
+    assert harness.open().damaged.damage_of("u", 0) is None
+    assert all_offsets(harness.kill().get("u", 0)) == copied
+
+
 def test_segment_of_a_compacted_log_is_missed(harness):
     log = four_segments(harness, {**COMPACT, "segment.index.bytes": "24", "internal.segment.bytes": "300"})
     for _ in range(12):
