@@ -16,6 +16,7 @@ from blumfeld.env import paths
 from blumfeld.env.disk import RealDisk
 from blumfeld.env.printable import warn
 from blumfeld.recovery.log_files import Item, NotALogFileError, UnreadableFileError, read
+from blumfeld.storage.log import extent
 
 _MAX_SHOWN_BYTES = 200
 _MAX_NAMED_DIRECTORIES = 8
@@ -83,7 +84,7 @@ def _dump_directory(directory: str, records: bool, values: str, as_json: bool) -
             directories.append(name)
         elif not disk.size(path):
             found = True
-        else:
+        elif name != extent.FILE_NAME:  # Scripts expect only Kafka's files.
             with suppress(NotALogFileError):
                 _dump(path, records, values, as_json)
                 found = True

@@ -125,6 +125,14 @@ def test_pattern_may_match_every_file_of_a_partition(log: Path, start_offset: in
     assert result.exit_code == 0, result.output
 
 
+@pytest.mark.parametrize("options", [[], ["--json"]])
+def test_directory_is_printed_without_its_extent_checkpoint(log: Path, options: list[str]) -> None:
+    (log / extent.FILE_NAME).write_bytes(extent.encode(extent.Extent(1, 0, 0, ())))
+    result = dump_log(*options, log)
+    assert result.exit_code == 0, result.output
+    assert extent.FILE_NAME not in result.output
+
+
 def test_checkpoint_and_metadata_files_are_printed(tmp_path: Path) -> None:
     (tmp_path / checkpoint.RECOVERY_POINTS).write_bytes(checkpoint.encode_offsets({("orders", 2): 17}))
     (tmp_path / checkpoint.CLEAN_SHUTDOWN).write_bytes(checkpoint.encode_clean_shutdown(5))
