@@ -64,9 +64,9 @@ class _Mask:
     head: int
     tail: int
 
-    def apply(self, data: bytes) -> bytes:
+    def apply(self, data: bytes, margin: int) -> bytes:
         """Replace the other bytes and a margin with zeros."""
-        head, tail = max(self.head - MASK_MARGIN, 0), max(self.tail - MASK_MARGIN, 0)
+        head, tail = max(self.head - margin, 0), max(self.tail - margin, 0)
         hidden = max(len(data) - head - tail, 0)
         return data[:head] + bytes(hidden) + data[head + hidden :]
 
@@ -147,6 +147,7 @@ class BinaryJudge:
         self._expectation = evidence.expectation
         self._mask = cache(self._find_mask)
         self._restart_edits = cache(lambda stream, part: self._edits(self._restart_cells, stream, part))
+        self._margin_edits = cache(lambda stream, part: self._edits(self._restart_cells, stream, part, margin=0))
         self._repeat_edits = cache(lambda stream, part: self._edits(self._repeat_cells, stream, part))
 
     # --- Changes that the text shows ---
@@ -266,7 +267,8 @@ class BinaryJudge:
         return bool(edits)
 
     def _counts_starts(self, stream: Stream, part: str) -> bool:
-        edits = self._restart_edits(stream, part)
+        # The text of a key shows an epoch even inside the margin of a timestamp.
+        edits = self._restart_edits(stream, part) or self._margin_edits(stream, part)
         old, new = {edit.replaced[0] for edit in edits}, {edit.replaced[1] for edit in edits}
         return len(old) == 1 and len(new) > 1 and all(edit.rises for edit in edits)
 
@@ -292,12 +294,12 @@ class BinaryJudge:
 
     # --- The bytes of each run ---
 
-    def _edits(self, cells: Cells, stream: Stream, part: str) -> list[_Edit]:
+    def _edits(self, cells: Cells, stream: Stream, part: str, margin: int = MASK_MARGIN) -> list[_Edit]:
         """Pair the clean bytes that a run lacks with those that it has instead, from the end of each cell."""
         mask, edits = self._mask(stream, part), list[_Edit]()
 
         def read(effect: Content) -> bytes:
-            return mask.apply(_bytes(effect, part)) if mask else _bytes(effect, part)
+            return mask.apply(_bytes(effect, part), margin) if mask else _bytes(effect, part)
 
         for cell, clean in self._clean_cells.items():
             if cell.stream == stream and len(actual := cells.get(cell, [])) >= len(clean):

@@ -102,6 +102,13 @@ def test_a_duration_of_control_bytes_may_grow_after_a_restart(name):
     assert not twin.failures(*RESTART)
 
 
+@pytest.mark.parametrize("name", ["avro", "protobuf"])
+def test_an_epoch_may_touch_a_timestamp_in_a_key(name):
+    twin = Twin(lambda values: FORMATS[name](flatten(values)), "key", lambda t: [t.start + 1, int(t.now_s)])
+    assert not twin.failures(*REDELIVERY)
+    assert not twin.failures(*RESTART)
+
+
 def test_a_finding_shows_the_bytes():
     outcome = Twin(FORMATS["protobuf"], "whole value", FORGOTTEN["count"]).outcomes(*RESTART)[0]
     assert outcome.effects[0].startswith("value should be 0x0803, not 0x0801, in out: key ana")
