@@ -10,6 +10,7 @@ from importlib import import_module
 from pathlib import Path
 
 import pytest
+from _pytest.main import FSHookProxy
 
 GC_THRESHOLD = 20_000
 """The number of new objects between two garbage collections. Python 3.11's default is 700."""
@@ -47,8 +48,26 @@ def _import_share_of_modules(config: pytest.Config) -> None:
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
-    """Look up the hooks of each test file once, now that all `conftest.py` files are loaded, not ten times per test."""
-    session.gethookproxy = cache(session.gethookproxy)
+    """Look up the hooks of each test file once, now that all `conftest.py` files are loaded, not ten times per test.
+
+    A third of the hooks are Blumfeld's own, for broker processes and the summary. In the quick tier, only the
+    `readme` tests can start one, so the other files run without these hooks.
+    """
+    manager, all_hooks = session.config.pluginmanager, session.gethookproxy
+    own_plugins = {plugin for name, plugin in manager.list_name_plugin() if name.startswith(("blumfeld-", "blumfeld_"))}
+    own_plugins.discard(manager.get_plugin("blumfeld-services"))  # Simulated clients also ask it for the running test.
+    is_quick_tier = session.config.getoption("--tier") == ["quick"]
+    readme_files = {item.path for item in session.items if item.get_closest_marker("readme")}
+
+    @cache
+    def hooks_of(path: Path):
+        hooks = all_hooks(path)
+        if not is_quick_tier or path in readme_files or not path.is_file():
+            return hooks
+        other_conftests = hooks.remove_mods if isinstance(hooks, FSHookProxy) else set()
+        return FSHookProxy(manager, own_plugins | other_conftests)
+
+    session.gethookproxy = hooks_of
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
