@@ -83,7 +83,6 @@ async def test_a_removed_listener_needs_no_key_store(broker):
     assert await broker.listeners_after_start() == ["PLAINTEXT"]
 
 
-@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("changes", [(), (PLAINTEXT, None)], ids=["unchanged", "restored"])
 async def test_a_current_listener_needs_its_port_and_key_store(broker, changes):
     await broker.store_listeners(*changes)

@@ -496,7 +496,6 @@ async def test_a_signal_ends_a_commit_that_waits(world: World, monkeypatch, caps
     run.pipe.close()
 
 
-@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("options", [{"follow": False}, {"count": 400}])
 @simulated(brokers=1, config=CONFIG)
 async def test_a_read_with_an_end_fails_if_its_commit_falls_into_an_outage(world: World, monkeypatch, options):

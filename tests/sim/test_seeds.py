@@ -62,7 +62,6 @@ def test_invariants_hold_with_the_first_seeds(simulation, seed):
     WORLDS[simulation](seed).run()  # Raises if an invariant is violated.
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("group_type", timeouts.GROUP_TYPES)
 def test_groups_converge_although_the_writes_of_timers_fail(group_type):
     types = timeouts.GROUP_TYPES

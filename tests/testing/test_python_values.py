@@ -261,7 +261,6 @@ def test_a_condition_that_cannot_be_false_is_noted(client, topic, notes, result,
     assert [note.partition(":")[0] for note in notes] == ["wait_until", "value.id"] * is_noted
 
 
-@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(("kind", "is_noted"), [(Box, True), (Line, True), (str, True), (bool, False), (int, False)])
 def test_a_class_as_a_predicate(client, topic, notes, kind, is_noted):
     client.produce(topic, "1")

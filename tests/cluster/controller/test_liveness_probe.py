@@ -37,7 +37,6 @@ def configure_listeners(monkeypatch, names):
     monkeypatch.setattr(simulated_cluster, "load", load_with_listeners)
 
 
-@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(
     ("brokers", "controllers", "listeners", "detects_kill"),
     [

@@ -85,7 +85,6 @@ def test_oversized_commit_is_rejected_before_its_records_are_built() -> None:
     assert world.commit_error({("t", n): n for n in range(250)}) is ErrorCode.NONE
 
 
-@pytest.mark.slow
 def test_group_with_thousands_of_members() -> None:
     world = GroupHarness()
     ids = joined(world, 3_000)

@@ -265,7 +265,6 @@ async def tear_metadata_on_a_full_disk(scene):
     return node, contents
 
 
-@pytest.mark.slow
 @ADVICE
 def test_a_sole_voter_does_not_truncate_its_metadata_without_a_backup(run, advice):
     async def scenario(scene):
