@@ -142,6 +142,7 @@ def test_only_conclusive_evidence_counts_after_the_first_run(start):
     assert len(world.warnings()) == 1
 
 
+@pytest.mark.slow
 def test_healthy_clients_cause_no_warning(start):
     world = start()
     world.send(*produce(1 << 62))  # the schema registry
@@ -162,7 +163,7 @@ def test_healthy_clients_cause_no_warning(start):
     assert world.warnings() == []
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["reset", "restore"])
 def test_reset_and_restore_cause_no_warning(start, action):
     world = start()

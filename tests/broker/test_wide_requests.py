@@ -99,7 +99,7 @@ def call_produce(world: FakeCluster, request: ProduceRequest) -> Any:
     return produce(world[1].broker, context(ApiKey.PRODUCE, VERSION), request)
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("encoded_at_once", [0, PARTITIONS])
 async def test_wide_fetch_reads_all_partitions_without_blocking_the_loop(
     world: FakeCluster, monkeypatch: pytest.MonkeyPatch, encoded_at_once: int
@@ -125,6 +125,7 @@ async def test_wide_fetch_respects_max_bytes(world: FakeCluster) -> None:
     assert sum(len(answer.records or b"") for answer in response.responses[0].partitions) == 10 * size
 
 
+@pytest.mark.slow
 async def test_a_wide_fetch_waits_for_records(world: FakeCluster) -> None:
     world[1].with_purgatory()
     waiting = asyncio.ensure_future(fetched(world, fetching(max_wait_ms=1000)))
@@ -215,6 +216,7 @@ async def test_leader_epoch_change_during_a_sliced_fetch_completes_the_fetch(wor
     assert (answer.partition_index, answer.error_code) == (0, ErrorCode.UNKNOWN_LEADER_EPOCH)
 
 
+@pytest.mark.slow
 async def test_wide_produce_appends_to_all_partitions_without_blocking_the_loop(world: FakeCluster) -> None:
     others = BackgroundTask()
     answer = call_produce(world, producing(*range(PARTITIONS), 7, PARTITIONS + 1))
@@ -231,6 +233,7 @@ async def test_wide_produce_appends_to_all_partitions_without_blocking_the_loop(
     assert others.served > 3
 
 
+@pytest.mark.slow
 async def test_produce_with_few_large_batches_is_also_sliced(world: FakeCluster) -> None:
     large = batch("x" * 600_000)
     answer = call_produce(world, producing(0, 1, records=large))
@@ -239,6 +242,7 @@ async def test_produce_with_few_large_batches_is_also_sliced(world: FakeCluster)
     assert isinstance(call_produce(world, producing(0, 1)), ProduceResponse)
 
 
+@pytest.mark.slow
 async def test_wide_produce_allows_pipelining_if_it_is_appended_within_one_slice(world: FakeCluster) -> None:
     request = producing(*range(PARTITIONS))
     broker = SimpleNamespace(time_slicer=TimeSlicer(lambda: 0.0, 1.0))
@@ -260,6 +264,7 @@ async def test_produce_continues_one_partition_at_a_time_after_a_slow_part(world
     assert sizes == [budgets.PRODUCE_PARTITIONS, 1, 1, 1]
 
 
+@pytest.mark.slow
 async def test_sliced_produce_completes_after_a_disconnect(world: FakeCluster) -> None:
     answer = asyncio.ensure_future(call_produce(world, producing(*range(PARTITIONS), acks=0)).response)
     answer.cancel()

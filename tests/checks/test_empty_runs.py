@@ -65,6 +65,7 @@ def test_every_scenario_has_a_row():
     assert SCENARIOS.keys() - TABLE.keys() == set()
 
 
+@pytest.mark.quick_sample(one_in=10)
 @pytest.mark.parametrize(
     "name",
     [name if name in {*SCENARIOS, *IN_PROCESS} else pytest.param(name, marks=pytest.mark.slow) for name in TABLE],

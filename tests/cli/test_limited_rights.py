@@ -297,6 +297,7 @@ async def create_streams_group(client, group, changelogs):
         assert not (await client.broker(await client.coordinator(group), request)).error_code
 
 
+@pytest.mark.slow
 def test_a_forbidden_internal_topic_is_not_skipped_silently(cluster):
     cluster.universe.run(create_streams_group(cluster.client, "app", ["app-a-changelog", "app-b-changelog"]))
     cluster.deny(DEVELOPER, ResourceType.TOPIC, "app-b")

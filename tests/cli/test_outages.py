@@ -224,7 +224,7 @@ def test_kafka_configs_calls_a_name_missing_only_if_no_gap_can_hide_it(clusters,
     assert (done.code, done.out) == (0, missing if is_missing else f"Dynamic configs for {kind[:-1]} {name} are:\n")
 
 
-@pytest.mark.quick_sample(one_in=4)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("state", "expected"),
     [
@@ -290,6 +290,7 @@ def test_each_format_has_its_own_mark_for_an_unknown_number(clusters):
     assert [line.split()[2:6] for line in lines[2:]] == [["0", "10", "10", "0"], ["1", "2", "-", "-"]]
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(
     ("start", "lags", "expected"),
     [
@@ -309,7 +310,7 @@ def test_the_lag_of_a_share_group_is_unknown_only_with_a_gap(clusters, monkeypat
     assert (done.code, "notes-0" in done.err) == (0, "unknown" in expected)
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("group", "queue", "heading"),
     [
@@ -353,7 +354,7 @@ def test_an_empty_table_says_whether_the_offsets_could_be_read(clusters, monkeyp
     assert (done.code, "has not consumed" in done.out + done.err) == (has_failed, not has_failed)
 
 
-@pytest.mark.quick_sample(one_in=5)
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["groups", "groups reader", "groups worker", "topics", "describe notes"])
 def test_a_terminal_shows_the_gap_too(clusters, line):
     done = clusters(NO_LEADER).run(line, terminal=True)
@@ -376,6 +377,7 @@ def test_a_dead_broker_is_not_up_without_a_controller(clusters):
     assert gap_output.NO_CONTROLLER in done.err
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("error", [WrongCluster, HandshakeFailed, LoginFailed, ProtocolError])
 def test_brokers_are_listed_whatever_answers_at_an_advertised_address(clusters, monkeypatch, error):
     cluster, send = clusters(DELETED_TOPIC), ClusterClient.broker
@@ -440,6 +442,7 @@ def test_exports_resets_and_the_test_kit_are_all_or_nothing(clusters):
         cluster.universe.run(Groups(cluster.client).summaries())
 
 
+@pytest.mark.slow
 def test_a_change_of_all_groups_needs_every_coordinator(clusters):
     cluster = clusters(NO_COORDINATOR)
     before = cluster.run("groups billing-1").out

@@ -95,7 +95,7 @@ CHANGES = {
 }
 
 
-@pytest.mark.quick_sample(one_in=7)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CHANGES)
 def test_another_cluster_is_not_changed(world, sent, name):
     async def main():

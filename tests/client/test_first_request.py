@@ -65,7 +65,7 @@ def test_timeout_is_retried(broker, succeeds, fault, servers):
     assert succeeds(broker, servers)
 
 
-@pytest.mark.quick_sample(one_in=4)
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["acls", "features", "quorum", "schemas list"])
 def test_other_commands_retry_only_a_timeout(broker, command):
     healthy = broker.run(command, servers=BROKER)

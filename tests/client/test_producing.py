@@ -70,7 +70,7 @@ async def test_records_with_the_same_key_stay_in_order(world: World) -> None:
     await producer.close()
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["killed", "hangs"])
 @simulated(config=CONFIG)
 async def test_leader_failure_causes_no_loss_or_duplicates(world: World, how: str) -> None:

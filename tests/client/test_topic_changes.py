@@ -165,7 +165,7 @@ def plain_create(client, name, timeout_ms):
 # --- A slow controller ---
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("seconds", [3, 8])
 def test_heartbeat_timeout_does_not_repeat_a_forwarded_request(remote, seconds):
     remote.run(plain_create(remote.client, "first", 30_000))
@@ -203,7 +203,7 @@ def test_silent_forwarding_connection_is_closed_and_replaced(remote):
 # --- Repeated requests ---
 
 
-@pytest.mark.quick_sample(one_in=6)
+@pytest.mark.slow
 @each_change
 @pytest.mark.parametrize("end", ["pause", "kill"])
 def test_change_that_an_election_repeats_succeeds(api, end):
@@ -232,7 +232,7 @@ def test_election_does_not_delete_a_recreated_topic(has_notes, request):
         assert scene.topics() == {"old": 5}
 
 
-@pytest.mark.quick_sample(one_in=9)
+@pytest.mark.slow
 @each_change
 @each_loss
 def test_lost_response_changes_neither_a_success_nor_a_conflict(scene, api, loss):
@@ -280,21 +280,21 @@ def test_seed_survives_a_lost_response_to_a_batch(scene, loss):
 # --- Real conflicts and injected errors ---
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.slow
 @each_change
 def test_one_of_two_racing_clients_fails(remote, api):
     codes = remote.together(CHANGES[api](remote.client), CHANGES[api](remote.other))
     assert set(codes) == {None, CONFLICTS[api]}
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.slow
 @each_change
 def test_one_of_two_racing_clients_fails_behind_a_slow_controller(remote, api):
     *codes, _ = remote.together(CHANGES[api](remote.client), CHANGES[api](remote.other), remote.pause_controller(3))
     assert set(codes) == {None, CONFLICTS[api]}
 
 
-@pytest.mark.quick_sample(one_in=9)
+@pytest.mark.quick_sample(one_in=27)
 @pytest.mark.parametrize("delay_s", [0, 3])
 @pytest.mark.parametrize(
     ("api", "code"),
@@ -320,6 +320,7 @@ def test_injected_error_reaches_the_caller_although_the_change_is_applied(scene,
     assert scene.topics() == AFTER[api]
 
 
+@pytest.mark.slow
 def test_topic_filter_matches_the_retries_of_a_deletion(scene):
     scene.run(scene.other.create_topic("unrelated"))
     fault = scene.inject(DELETE, topic="old", close=REPLY, times=3)
@@ -359,7 +360,7 @@ def test_invalid_name_gets_the_error_of_the_controller(scene, name):
 # --- Outdated metadata, limited rights and old brokers ---
 
 
-@pytest.mark.quick_sample(one_in=6)
+@pytest.mark.slow
 @pytest.mark.parametrize("lag_s", [0.1, 3])
 @pytest.mark.parametrize("history", ["created", "deleted", "recreated"])
 def test_deletion_through_a_lagging_broker_follows_the_controller(remote, history, lag_s):
@@ -431,6 +432,7 @@ def test_old_broker_deletes_by_name(without_ids, scene, loss):
     assert scene.topics() == {}
 
 
+@pytest.mark.slow
 def test_deletion_by_name_is_not_sent_again(without_ids, scene):
     scene.inject(DELETE, times=1, drop=REPLY)
     assert scene.error_of(scene.client.delete_topic("old"), scene.create_old_again()) == ErrorCode.REQUEST_TIMED_OUT

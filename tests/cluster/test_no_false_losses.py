@@ -83,7 +83,7 @@ class History:
         self.broker.start()
 
 
-@pytest.mark.quick_sample(one_in=20)
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_ordinary_operation_loses_no_replica(seed: int) -> None:
     history = History(seed)

@@ -19,6 +19,8 @@ from blumfeld.testing.simulation import SimulatedCluster, Universe, World, simul
 from tests.helpers.waiting import until
 from tests.sim.universe.share_consumer import ACCEPT, SHARERS, reset_to_earliest
 
+pytestmark = pytest.mark.slow
+
 TOPIC = "orders"
 LEADER_CHECK_S = 1.0
 """The interval at which librdkafka checks partitions without a leader."""
@@ -32,7 +34,6 @@ async def leader_of(cluster: ClusterClient) -> int:
     return (await cluster.topic(TOPIC)).partitions[0].leader_id
 
 
-@pytest.mark.slow
 @simulated(seeds=2)
 async def test_dead_leader_stays_in_metadata_until_after_the_leader_change(world: World) -> None:
     await world.topic(TOPIC)
@@ -57,7 +58,6 @@ async def test_dead_leader_stays_in_metadata_until_after_the_leader_change(world
     assert began_at[False, False] - began_at[False, True] == pytest.approx(2 * LEADER_CHECK_S, abs=0.1)
 
 
-@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize("fault", ["kill", "cut_power", "pause"])
 @pytest.mark.parametrize(("interval_ms", "session_ms"), [(2000, 9000), (250, 750)])
 def test_broker_accepts_every_write_while_no_controller_responds(fault, interval_ms, session_ms):
@@ -142,7 +142,6 @@ class ShareMember:
         return response.error_code or response.responses[0].partitions[0].error_code
 
 
-@pytest.mark.slow
 @simulated(seeds=2, config={"share.coordinator.state.topic.num.partitions": 1})
 async def test_failover_redelivers_acquired_records_but_never_accepted_ones(world: World) -> None:
     await world.topic(TOPIC)

@@ -159,6 +159,7 @@ def test_a_rule_also_covers_the_value_that_an_earlier_request_has_set(scope: str
     assert_as_modelled(results)
 
 
+@pytest.mark.slow
 def test_a_topic_is_compared_with_the_dynamic_default_of_the_cluster() -> None:
     results = []
     for case in rule_cases("topic"):

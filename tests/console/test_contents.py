@@ -51,6 +51,7 @@ def test_requested_view_overrides_detection() -> None:
     assert render_content(b"\1", decoded=DecodeResult("", problem="It is damaged."))[:2] == ("bytes", "01")
 
 
+@pytest.mark.slow
 def test_folded_json_is_valid_and_bounded() -> None:
     value = {"a": 1, "b": [1, [2, {"c": 'x"'}], []], "d": {}, "e": {"f": {"g": None}}, "h": "\u202e"}
     found = render_content(json.dumps(value).encode())

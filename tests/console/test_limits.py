@@ -16,6 +16,8 @@ from blumfeld.env import web
 from blumfeld.testing.simulation import World, simulated
 from tests.console.console_client import ConsoleClient, Page
 
+pytestmark = pytest.mark.slow
+
 
 def console_of(world: World, **options: Any) -> ConsoleClient:
     return ConsoleClient(world.bootstrap_servers, env=world.universe.host("console").env(), **options)
@@ -61,7 +63,6 @@ async def keep_viewing(console_client: ConsoleClient, seconds: int) -> None:
         await asyncio.sleep(1)
 
 
-@pytest.mark.slow
 @simulated(brokers=1)
 async def test_first_page_of_a_new_console_lists_the_topics(world: World) -> None:
     await world.topic("orders")
@@ -69,7 +70,6 @@ async def test_first_page_of_a_new_console_lists_the_topics(world: World) -> Non
         assert column(await console_client.get("/topics"), "topic") == ["orders"]
 
 
-@pytest.mark.slow
 @simulated(brokers=1)
 async def test_first_page_does_not_wait_for_a_stalled_broker(world: World) -> None:
     await world.topic("orders")
@@ -84,7 +84,6 @@ async def test_first_page_does_not_wait_for_a_stalled_broker(world: World) -> No
         assert column(await console_client.get("/topics"), "topic") == ["orders"]
 
 
-@pytest.mark.slow
 @simulated(brokers=1)
 async def test_page_after_an_idle_period_shows_fresh_data(world: World) -> None:
     async with console_of(world) as console_client:
@@ -96,7 +95,6 @@ async def test_page_after_an_idle_period_shows_fresh_data(world: World) -> None:
         assert column(await console_client.get("/topics"), "topic") == ["orders", "payments"]
 
 
-@pytest.mark.slow
 @simulated(brokers=1)
 async def test_details_are_cached_for_three_seconds(world: World) -> None:
     async def records() -> list[str]:
@@ -112,7 +110,6 @@ async def test_details_are_cached_for_three_seconds(world: World) -> None:
         assert await records() == ["1"]
 
 
-@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("step", ["_apply_metadata", "_refresh_offsets"])
 @simulated(brokers=1)
 async def test_one_stall_does_not_postpone_later_refreshes(
@@ -124,7 +121,6 @@ async def test_one_stall_does_not_postpone_later_refreshes(
     assert [later - earlier for earlier, later in pairwise(times[:5])] == [about(4), about(4), about(3 + 4), about(4)]
 
 
-@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("step", ["_apply_metadata", "_refresh_offsets"])
 @simulated(brokers=1)
 async def test_data_that_is_always_slow_is_cached_ten_times_as_long(
@@ -138,7 +134,6 @@ async def test_data_that_is_always_slow_is_cached_ten_times_as_long(
     assert all(1 + 10 <= interval < 1 + 10 + 4 for interval in intervals), intervals
 
 
-@pytest.mark.slow
 @simulated(brokers=1)
 async def test_offsets_that_take_over_three_seconds_are_reported_as_missing(
     world: World, monkeypatch: pytest.MonkeyPatch
@@ -159,7 +154,6 @@ async def test_offsets_that_take_over_three_seconds_are_reported_as_missing(
         assert list(console_client.console.overview.gaps) == ["offsets"]
 
 
-@pytest.mark.slow
 @simulated(brokers=1)
 async def test_page_waits_three_seconds_for_each_connection_to_a_stalled_broker(world: World) -> None:
     await world.topic("orders")
@@ -175,7 +169,6 @@ async def test_page_waits_three_seconds_for_each_connection_to_a_stalled_broker(
         assert (page.status, elapsed_s) == (503, about(2 * 3))  # the broker's address and the bootstrap address
 
 
-@pytest.mark.slow
 @simulated(brokers=1)
 async def test_search_returns_its_progress_when_its_time_is_up(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     await world.topic("orders")

@@ -9,6 +9,8 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from tests.helpers.tracked_cluster import JOIN, tracked_cluster
 
+pytestmark = pytest.mark.slow
+
 HEARTBEAT = {"group_id": "shop", "member_id": "AAAAAAAAAAAAAAAAAAAAAQ", "member_epoch": 0}
 TOPOLOGY = {"subtopologies": [{"subtopology_id": "0", "source_topics": ["orders"]}]}
 NO_TASKS = {"active_tasks": [], "standby_tasks": [], "warmup_tasks": []}
@@ -40,7 +42,6 @@ def positions(world, **options):
     return [sorted(found.positions) for found in client_activity.connections(world.controls, **options)]
 
 
-@pytest.mark.quick_sample(one_in=9)
 @pytest.mark.parametrize("version", [4, 12, 16])
 @pytest.mark.parametrize(("offset", "expected"), [(0, [("orders", 0)]), (1, [("orders", 0)]), (2, [])])
 def test_a_fetch_has_a_position_unless_its_offset_is_out_of_range(world, version, offset, expected):
@@ -49,7 +50,6 @@ def test_a_fetch_has_a_position_unless_its_offset_is_out_of_range(world, version
     assert positions(world) == [expected]
 
 
-@pytest.mark.slow
 def test_a_session_keeps_its_positions_until_an_error_or_the_end_of_the_topic(world):
     client = world.connect()
     session_id = client.fetch(0, session_epoch=0).session_id
@@ -65,7 +65,6 @@ def test_a_session_keeps_its_positions_until_an_error_or_the_end_of_the_topic(wo
     assert positions(world) == [[]]
 
 
-@pytest.mark.slow
 def test_a_share_fetch_has_a_position_once_the_start_offset_is_chosen(world):
     client = world.connect()
     client.send(*JOINS["share"])
@@ -78,7 +77,6 @@ def test_a_share_fetch_has_a_position_once_the_start_offset_is_chosen(world):
     assert positions(world) == [[("orders", 0)]]
 
 
-@pytest.mark.slow
 def test_a_mark_separates_connections_also_across_a_restart(world):
     world.connect("earlier").fetch(0)
     mark = client_activity.start_tracking(world.controls)
@@ -107,7 +105,6 @@ def test_only_applications_count_as_clients_and_a_silent_broker_is_unknown(world
     assert client_activity.has_had_clients(with_silent) is True
 
 
-@pytest.mark.quick_sample(one_in=6)
 @pytest.mark.parametrize("kind", JOINS)
 def test_a_member_is_removed_only_after_its_client_has_disconnected(world, kind):
     client = world.connect()
@@ -121,7 +118,6 @@ def test_a_member_is_removed_only_after_its_client_has_disconnected(world, kind)
     assert [group.members for group in world.kafka.groups()] == [0]
 
 
-@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("kind", ["classic", "static"])
 def test_a_member_whose_first_join_is_waiting_is_removed_at_once(world, kind):
     world.connect("live").send(*JOINS["classic"])
@@ -133,7 +129,6 @@ def test_a_member_whose_first_join_is_waiting_is_removed_at_once(world, kind):
     assert "client ID live" in line
 
 
-@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("disturbance", [{"close": "request"}, {"drop": "reply"}, {"error": "NOT_COORDINATOR"}, None])
 def test_a_member_stays_while_its_client_may_reconnect(world, disturbance):
     client = world.connect()
@@ -154,7 +149,6 @@ def test_a_member_stays_while_its_client_may_reconnect(world, disturbance):
     assert client_activity.remove_departed(world.controls) == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("brokers", [1, 3])
 def test_a_transaction_is_aborted_once_all_its_connections_have_closed(brokers):
     with tracked_cluster(brokers) as world:
@@ -173,7 +167,6 @@ def test_a_transaction_is_aborted_once_all_its_connections_have_closed(brokers):
         assert [found.state for found in world.kafka.transactions()] == ["CompleteAbort"]
 
 
-@pytest.mark.slow
 def test_nothing_to_remove_costs_one_request(world):
     world.connect().send(*JOINS["classic"])
     world.controls[0].calls.clear()
@@ -193,7 +186,6 @@ def test_a_member_that_no_longer_fits_into_the_table_is_kept(world, monkeypatch)
     ]
 
 
-@pytest.mark.slow
 def test_only_the_latest_clients_of_a_partition_and_a_group_are_remembered(world, monkeypatch):
     monkeypatch.setattr(client_tracker, "MAX_CLIENTS", 2)
     for client_id in "abc":

@@ -80,6 +80,7 @@ def test_preallocated_space_counts_only_once_written() -> None:
     assert (file.size, disk.used_bytes) == (8, 8)
 
 
+@pytest.mark.slow
 def test_preallocated_files_use_little_memory() -> None:
     disk = MemoryDisk()
     tracemalloc.start()

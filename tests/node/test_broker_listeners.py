@@ -152,7 +152,7 @@ async def test_both_addresses_are_bound_before_the_broker_waits_for_the_controll
         assert bound == ["127.0.0.1", "::1"]
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("change", [connection_limit, connection_quota])
 async def test_a_dynamic_limit_still_applies_after_a_restart(change, tmp_path):
     async with started(f"log.dirs={tmp_path}") as node:

@@ -60,6 +60,7 @@ def test_only_valid_descriptors_are_accepted():
     assert [size for size in range(256) if is_accepted(frame(pieces, block_size=size))] == [0x40, 0x50, 0x60, 0x70]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flags", [PLAIN, WITH_CHECKSUM])
 def test_both_readers_agree_after_any_flipped_bit(flags):
     data = frame([orders(8), orders(3)], flags)

@@ -12,6 +12,8 @@ from blumfeld.registry.store import Store, topic_configs
 from blumfeld.testing.simulation import World, simulated
 from tests.registry.api import Api
 
+pytestmark = pytest.mark.slow
+
 SLOW_S = CATCH_UP_WAIT_S + 2
 
 
@@ -42,7 +44,6 @@ async def register_and_lose_log(world: World, api: Api, event: str) -> None:
         await api.client.create_topic("_schemas", 1, 1, topic_configs(1))
 
 
-@pytest.mark.quick_sample(one_in=12)
 @pytest.mark.parametrize("event", ["deleted", "replaced", "truncated"])
 @pytest.mark.parametrize("first", ["register", "POST /subjects/a", "GET /subjects/a/versions/1", "GET /schemas/ids/1"])
 @simulated(brokers=1)
@@ -62,7 +63,6 @@ async def test_no_answer_comes_from_a_log_that_is_gone(
             assert await api.error(first, schema='"int"') // 100 == 404
 
 
-@pytest.mark.slow
 @simulated(brokers=1)
 async def test_a_restart_with_the_same_log_does_not_delay_answers(
     world: World, monkeypatch: pytest.MonkeyPatch

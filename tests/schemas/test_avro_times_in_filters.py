@@ -70,7 +70,7 @@ def assert_orders(name, count, place, operands):
         assert not [warning for warning in content.warnings if "as text" in warning]
 
 
-@pytest.mark.quick_sample(one_in=10)
+@pytest.mark.quick_sample(one_in=60)
 @pytest.mark.parametrize("place", PLACES)
 @pytest.mark.parametrize("name", TIMESTAMPS)
 def test_a_timestamp_is_compared_by_time_or_with_its_stored_number(name, place):

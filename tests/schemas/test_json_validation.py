@@ -62,6 +62,7 @@ def test_numbers_are_exact(schema, valid, invalid):
     check(*map(exact_json.loads, (schema, valid, invalid)))
 
 
+@pytest.mark.slow
 def test_multiples_agree_with_fractions():
     rng = random.Random(0)
     for _ in range(3000):

@@ -259,6 +259,7 @@ def test_long_runs_of_backslashes_are_parsed() -> None:
     assert parse("PROTOBUF", text).text.count(literal) == 2
 
 
+@pytest.mark.slow
 def test_nesting_and_import_depth_are_limited() -> None:
     def chain(length: int) -> dict[str, str]:  # every file imports all later ones, so the paths are exponential
         return {str(i): P3 + "".join(f'import "{j}";' for j in range(i + 1, length)) for i in range(length)}

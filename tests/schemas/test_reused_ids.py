@@ -95,7 +95,7 @@ class Pipe:
         return [serde.decode(record.value).value async for record in consumer.records("orders", {0: 0}, stop_at=ends)]
 
 
-@pytest.mark.quick_sample(one_in=9)
+@pytest.mark.slow
 @pytest.mark.parametrize("is_late", [False, True])
 @pytest.mark.parametrize("texts", [[OLD], [SWAPPED], ['"int"', OLD], [OLD, avro("price", "quantity", "more")]])
 @simulated(brokers=1)
@@ -116,7 +116,7 @@ async def test_a_line_after_a_restart_is_encoded_for_the_new_registry(
         assert await pipe.stored() == [ORDER, ORDER]
 
 
-@pytest.mark.quick_sample(one_in=6)
+@pytest.mark.slow
 @pytest.mark.parametrize("is_export", [False, True])
 @pytest.mark.parametrize("text", [OLD, SWAPPED])
 @simulated(brokers=1)

@@ -246,7 +246,7 @@ def produce_at(client, pause, *values, **options):
     client.between_polls = lambda: client.pauses == pause and client.produce(TOPIC, *values, **options)
 
 
-@pytest.mark.quick_sample(one_in=4)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "cost_s", "polls"),
     [
@@ -402,7 +402,7 @@ WAITS = {
 }
 
 
-@pytest.mark.quick_sample(one_in=8)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", WAITS)
 def test_polls_do_not_decode_old_records_again(client, name, monkeypatch):
     client.produce(TOPIC, "tea", "cake")

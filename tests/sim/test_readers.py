@@ -233,7 +233,7 @@ async def values_of(reader: Reader) -> list[str]:
     return [record.value.decode() async for records in reader.batches() for record in records]
 
 
-@pytest.mark.quick_sample(one_in=4)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("event", "error"),
     [("add_partition", None), ("replace", "was recreated"), ("purge", "OFFSET_OUT_OF_RANGE"), ("restore", "truncated")],
@@ -254,7 +254,7 @@ async def test_an_export_is_complete_or_fails(world: World, event: str, error: s
             await values_of(export)
 
 
-@pytest.mark.quick_sample(one_in=4)
+@pytest.mark.slow
 @pytest.mark.parametrize("event", ["replace", "restore"])
 @pytest.mark.parametrize("group", [None, "kitchen"])
 @simulated(brokers=1)
@@ -354,7 +354,7 @@ def test_a_group_offset_beyond_the_end_leads_to_the_start_option(monkeypatch, fr
     check_group()
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("keeps_epoch", [False, True])
 @simulated(brokers=1)
 async def test_a_truncation_is_certain_only_if_the_log_has_the_readers_epoch(world: World, keeps_epoch: bool) -> None:
@@ -399,7 +399,7 @@ async def test_a_start_beyond_the_end_and_a_deleted_topic_remain_errors(world: W
         await reader.run
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("is_replaced_after_check", [False, True])
 @simulated(brokers=1)
 async def test_an_offset_is_never_committed_to_a_new_topic(world: World, monkeypatch, is_replaced_after_check) -> None:
@@ -440,7 +440,7 @@ async def test_a_cursor_starts_again_if_the_topic_changes_during_a_read(world: W
     assert ([record.value.decode() for record in records], is_complete) == (topic.state.logs[0].values, True)
 
 
-@pytest.mark.quick_sample(one_in=8)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("event", "options", "first"),
     [

@@ -85,7 +85,7 @@ def test_an_assertion_waits_for_the_automatic_commit_after_a_fetch(world, monkey
     assert result == (about(8.5), None)
 
 
-@pytest.mark.quick_sample(one_in=10)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("case", "seconds"),
     {
@@ -134,7 +134,7 @@ def test_a_fetch_from_before_the_tracking_gets_the_whole_interval(world, monkeyp
     assert timed(world, monkeypatch, lambda: world.kafka.assert_consumed("shop", "orders"), {})[0] == about(6)
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["assert_consumed", "assert_committed", "wait_until_consumed"])
 def test_a_report_names_a_commit_that_came_too_late_instead_of_lag_0(world, method):
     world.kafka.produce("orders", "tea")
@@ -147,7 +147,7 @@ def test_a_report_names_a_commit_that_came_too_late_instead_of_lag_0(world, meth
     assert second[0].endswith("lag 0")
 
 
-@pytest.mark.quick_sample(one_in=5)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("case", "seconds"),
     {"a fetch": 0.4, "no fetch": 1, "out of range": 1, "a lookalike group": 0.4, "an external cluster": 0}.items(),
@@ -190,7 +190,7 @@ def late_starts(world):
     return list(consumer_reads.describe_late_starts(connection_of(world.kafka), "orders", ["shop", "mail"]))
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("has_other_reader", [False, True])
 def test_a_consumer_that_starts_after_the_records_is_named(world, notes, has_other_reader):
     world.kafka.produce("orders", "tea")

@@ -109,7 +109,7 @@ def test_topics_and_groups(client, member):
     assert name not in client.topics()
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 def test_a_replaced_method_still_receives_the_member(client, member):
     consume, produce = client.consume, client.produce_messages
     client.consume = lambda topic, **options: consume(topic.value, **options)
@@ -130,7 +130,7 @@ def test_replaced_offset_methods_still_receive_the_member(client, member):
         check(member("billing"), member("orders"))
 
 
-@pytest.mark.quick_sample(one_in=7)
+@pytest.mark.slow
 @pytest.mark.parametrize("is_open", [False, True])
 @pytest.mark.parametrize("is_member_first", [False, True])
 @pytest.mark.parametrize("other", ["billing", "Name.MEMBER", KINDS["mixin"]("billing")], ids=repr)
@@ -197,7 +197,7 @@ def test_a_record_value_is_still_the_symbol_with_its_name(client, member):
     assert record.value == {"state": "MEMBER"}
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @simulated(brokers=1)
 async def test_the_simulation(world, member):
     async def serve(argument):

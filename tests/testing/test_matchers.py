@@ -167,7 +167,7 @@ IN_EVERY_FORMAT = [
 ]
 
 
-@pytest.mark.quick_sample(one_in=8)
+@pytest.mark.quick_sample(one_in=72)
 @pytest.mark.parametrize(
     ("topic", "name", "expected", "result"),
     [
@@ -265,6 +265,7 @@ def is_known(value):
     return None if value == "paid" else True
 
 
+@pytest.mark.quick_sample(one_in=10)
 @pytest.mark.parametrize(
     ("topic", "unwanted", "is_partial", "message"),
     [
@@ -312,6 +313,7 @@ async def test_watching_a_topic_warns_if_it_blocks_the_event_loop(client):
     await client.aio.assert_not_produced("json", "tea", timeout=0.01)
 
 
+@pytest.mark.slow
 def test_plain_json_warns_on_a_topic_with_an_avro_subject(client):
     client.produce(topic := client.topic(), b'{"n": 1}')
     client.assert_produced(topic, {"n": 1})
@@ -355,6 +357,7 @@ def test_a_tombstone_is_not_reported_as_plain_json(client):
     client.assert_produced(topic, IsOneOf(None, {"n": 1}))
 
 
+@pytest.mark.slow
 def test_failures_and_warnings_escape_the_names_in_a_record(client):
     client.produce(topic := client.topic(), {"n": 1, "\x1b[31mfield": 2}, headers={"\x1b[32mheader": "x"})
     with pytest.raises(AssertionError) as failure:

@@ -16,6 +16,7 @@ def control_port(**options):
     return resolve_planned(plan, 1, StartOptions(), os.environ).config.int(CONTROL_PORT)
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize("profile", [None, *PROFILES])
 def test_every_given_or_saved_profile_gets_a_control_port(profile, tmp_path):
     assert control_port(profile=profile) == 0
@@ -27,6 +28,7 @@ def test_outside_the_test_kit_only_the_test_profile_opens_a_control_port():
     assert [profile for profile in PROFILES if CONTROL_PORT in profile_properties(profile, 1)] == ["test"]
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("port", [-1, 19_099])
 @pytest.mark.parametrize("profile", ["test", "none"])
 def test_a_setting_a_file_or_a_variable_wins(profile, port, tmp_path, monkeypatch):

@@ -117,7 +117,7 @@ def notes(monkeypatch):
     return found
 
 
-@pytest.mark.quick_sample(one_in=7)
+@pytest.mark.quick_sample(one_in=35)
 @pytest.mark.parametrize("is_partial", [False, True])
 @pytest.mark.parametrize(
     ("written", "unwanted", "reason"),
@@ -176,6 +176,7 @@ def test_any_other_difference_gives_no_note(client, topic, notes, written, unwan
     assert notes == []
 
 
+@pytest.mark.slow
 def test_a_near_miss_covers_the_key_and_the_headers(client, topic, notes):
     client.produce(topic, Refund(), key='{"id":1}', headers={"token": "hunter2"})
     client.assert_produced(topic, Refund(), key="other", times=0)
@@ -199,7 +200,7 @@ def test_a_near_miss_calls_no_predicate(client, topic, notes, unwanted, answer, 
     assert len(notes) == is_noted
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "schema",
     [
@@ -300,7 +301,7 @@ def test_dropped_aliases_and_secrets_are_noted(client, topic, notes, value, lost
     assert all(lost in note for note in notes)
 
 
-@pytest.mark.quick_sample(one_in=5)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("values", "key", "advice"),
     [

@@ -17,6 +17,7 @@ def world():
         yield world
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize(
     ("option_s", "method", "topic", "arguments", "watch_s", "warns"),
     [

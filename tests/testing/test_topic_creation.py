@@ -7,6 +7,7 @@ from blumfeld.client.errors import RequestFailed
 from tests.helpers.simulated_kafka import simulated_kafka
 
 
+@pytest.mark.slow
 def test_only_a_generated_name_proves_that_an_existing_topic_is_the_new_one(monkeypatch):
     create = ClusterClient.create_topic
 

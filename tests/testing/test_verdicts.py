@@ -196,7 +196,7 @@ def test_a_negated_matcher_has_the_opposite_verdict(client, schema):
     client.assert_not_produced(topic, key=~IsPositive(), timeout=0)
 
 
-@pytest.mark.quick_sample(one_in=10)
+@pytest.mark.quick_sample(one_in=30)
 @pytest.mark.parametrize(
     ("stored", "expected", "result"),
     [
@@ -443,6 +443,7 @@ def test_undecodable_records_cannot_be_ruled_out(client):
     client.assert_not_produced(topic, b"other bytes", timeout=0)
 
 
+@pytest.mark.slow
 def test_a_missing_or_unreachable_registry_proves_nothing(client, plain):
     topic = send(client, AvroSerializer, ORDER, avro_order())
     assert_unproved(plain, topic, "requires a schema registry", {"id": "o-1"}, partial=True)

@@ -243,6 +243,7 @@ def test_invalid_moves_are_rejected() -> None:
     LogDirCluster(1, properties={"cordoned.log.dirs": C}).run(scenario)
 
 
+@pytest.mark.slow
 def test_directory_can_be_chosen_before_the_topic_exists() -> None:
     async def scenario(harness: LogDirCluster) -> None:
         (location,) = await harness.locations()  # The fullest directory, which the broker would not choose.
@@ -255,6 +256,7 @@ def test_directory_can_be_chosen_before_the_topic_exists() -> None:
     LogDirCluster(1).run(scenario)
 
 
+@pytest.mark.slow
 def test_relative_directories_are_reported_as_absolute_and_match_both_forms() -> None:
     first, second = os.path.abspath("first"), os.path.abspath("second")
 

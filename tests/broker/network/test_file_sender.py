@@ -184,7 +184,7 @@ async def test_disconnect_during_a_send_leaks_no_file_descriptors(scene: NodeHar
         await until(lambda: len(list(Path("/proc/self/fd").iterdir())) <= before + 2)
 
 
-@pytest.mark.quick_sample(one_in=6)
+@pytest.mark.slow
 async def test_broker_can_close_the_connection_after_a_large_response(scene: NodeHarness) -> None:
     peer = await scene.connect()
     await scene.send(peer, fetch(), FETCH_VERSION, 1)

@@ -94,6 +94,7 @@ class ManualTlsClient:
         return self.outgoing.read()
 
 
+@pytest.mark.slow
 async def test_request_may_be_split_across_any_records_and_segments(
     scene: TlsHarness, certificates: Certificates
 ) -> None:

@@ -15,6 +15,7 @@ def test_a_commit_of_held_output_at_the_rebalance_is_a_loss(billed):
     assert [finding.cause for finding in report.findings] == ["unfinished-rebalance"]
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("billed", BILLED)
 def test_a_service_that_waits_for_its_output_passes(billed):
     report = crash_test("second-instance", billed=BILLED[billed])

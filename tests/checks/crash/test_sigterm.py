@@ -36,6 +36,7 @@ def test_a_service_may_time_out_on_the_held_request_and_record_the_failure(timeo
     assert ("sigterm", "inputs went to probe instead") in report.notes
 
 
+@pytest.mark.slow
 def test_a_release_before_the_service_stops_is_in_the_summary_and_changes_no_result():
     prompt, slow = (crash_test("sigterm", notices_sigterm_after_s=delay_s) for delay_s in (0, 3))
     *_, reason, summary = slow.lines()
@@ -106,6 +107,7 @@ def test_a_doubt_in_a_variant_is_only_a_note(monkeypatch, doubt):
     assert ("sigterm", "with the fault after a fetch, a total differs") in report.notes
 
 
+@pytest.mark.slow
 def test_an_experiment_for_a_variant_changes_only_the_notes(monkeypatch):
     stepwise = clean_runs.stepwise
 

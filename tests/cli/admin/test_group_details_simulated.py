@@ -33,7 +33,7 @@ def rows_of(result, first_cell):
     return [cells[1:] for cells in map(str.split, result.out.splitlines()) if cells[:1] == [first_cell]]
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("committed", "is_purged", "deleted"), [(0, False, 0), (0, True, 3), (2, True, 1), (3, True, 0)]
 )
@@ -131,7 +131,7 @@ def test_an_age_that_is_unknown_differs_from_none(capsys, lag, found, in_json, i
     assert printed(as_json=False).endswith(f"\t{in_table}\n")
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "code", "text"), [("", 2, "GROUP is empty"), ("list", 0, "")])
 def test_an_empty_name_and_list_mean_a_group_only_if_it_exists(name, code, text):
     with simulated_commands() as cli:

@@ -136,7 +136,7 @@ def before_first_poll(monkeypatch):
     return actions
 
 
-@pytest.mark.quick_sample(one_in=5)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "output", "code", "printed", "committed"),
     [
@@ -159,7 +159,7 @@ def test_an_export_ends_although_its_position_has_passed_the_end_that_it_found(c
     assert (result.code, result.out, offsets) == (0, "a\nb\nc\n", [3])
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("new_values", ["", "x", "xyz"])
 def test_an_export_fails_without_output_if_its_ends_belong_to_an_earlier_topic(cli, before_first_poll, new_values):
     topic = cli.topic("ab")

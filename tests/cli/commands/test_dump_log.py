@@ -117,6 +117,7 @@ def test_indexes_snapshots_and_epoch_checkpoint_are_printed(log: Path) -> None:
     assert dump_lines(log / "leader-epoch-checkpoint")[1:] == ["epoch 1  start offset 0"]
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("options", [[], ["--verify"]])
 @pytest.mark.parametrize("start_offset", [0, 1])
 def test_pattern_may_match_every_file_of_a_partition(log: Path, start_offset: int, options: list[str]) -> None:

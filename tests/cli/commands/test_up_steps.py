@@ -41,6 +41,7 @@ def succeed(up, line):
     return result
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize(
     ("line", "is_recorded"),
     [
@@ -166,6 +167,7 @@ def test_a_cluster_that_is_stopped_or_fails_during_its_start_is_never_ready(up, 
     assert ("node 2 failed" in result.stderr) == bool(outcome)
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize(
     ("options", "warning"),
     [

@@ -14,6 +14,7 @@ def cli():
         yield commands
 
 
+@pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize(
     ("entity", "setting"),
     [

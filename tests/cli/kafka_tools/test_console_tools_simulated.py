@@ -25,7 +25,7 @@ def consume(cli, topic, *arguments, **more):
     return cli.run("kafka-console-consumer", *selection, "--from-beginning", *arguments, **more)
 
 
-@pytest.mark.quick_sample(one_in=8)
+@pytest.mark.quick_sample(one_in=24)
 @pytest.mark.parametrize("case", [case for case in CASES if "refused" not in case], ids=lambda case: case["line"])
 def test_a_command_line_has_the_same_effect_as_with_kafka(cli, case):
     def run(tool, arguments, stdin):

@@ -155,6 +155,7 @@ def export(tool, key, value, headers):
     return fields | {"header_list": [{"name": name, "value": text} for name, text in headers]}
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("tool", ["blumfeld", "kcat", "rpk"])
 def test_records_survive_every_layout_and_encoding(tool):
     random = Random(0)

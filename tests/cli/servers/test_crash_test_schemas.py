@@ -76,6 +76,7 @@ def test_the_id_of_a_key_does_not_affect_the_value(serde):
     assert message.value == write_schema_id(OTHER) + b"\6"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("exported_id", [UNKNOWN, str(UUID(int=7))])
 def test_an_unknown_id_in_a_header_is_replaced(serde, exported_id):
     headers = {"__value_schema_id": write_schema_id(exported_id).decode()}
@@ -104,6 +105,7 @@ def test_an_input_that_no_schema_can_encode_is_refused(serde, topic, fields, err
         encode(serde, fields, topic)
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize(
     ("topic", "schema_id", "warns"),
     [("t", KEY, False), ("t", OTHER, True), ("new", OTHER, True), ("new", UNKNOWN, False)],

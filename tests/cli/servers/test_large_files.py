@@ -9,6 +9,7 @@ from blumfeld.cli.commands import console, registry, up
 from blumfeld.launch.text_files import MAX_FILE_BYTES
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(
     ("module", "option"),
     [(up, "--config="), (console, "--password-file="), (registry, "--password-file=")],

@@ -37,6 +37,7 @@ def test_committed_offsets_of_a_share_group_are_an_error(kit):
     assert kit.committed("another") == {}
 
 
+@pytest.mark.slow
 def test_a_group_without_offsets_on_a_broker_that_cannot_filter_groups_by_type(kit, monkeypatch):
     send = kit._cluster.broker
 

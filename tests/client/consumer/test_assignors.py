@@ -52,7 +52,7 @@ def test_latest_generation_wins_an_ownership_conflict() -> None:
     assert shown(COOPERATIVE_STICKY.assign({"a": old, "b": new}, {"x": 1})) == {"a": "", "b": "x0"}
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("assignor", [RANGE, COOPERATIVE_STICKY], ids=lambda assignor: assignor.name)
 def test_every_partition_has_one_owner_and_the_assignment_converges(assignor: Assignor) -> None:
     for seed in range(300):

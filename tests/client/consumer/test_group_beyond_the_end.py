@@ -13,7 +13,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.testing.simulation import World, simulated
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("is_reassigned", [False, True])
 @simulated(brokers=1, limit_s=60, config={"offsets.topic.num.partitions": "1"})
 async def test_a_log_that_shrinks_in_one_epoch_was_truncated(world: World, monkeypatch, is_reassigned: bool) -> None:

@@ -23,6 +23,8 @@ from blumfeld.testing.simulation import World, simulated
 from tests.client.consumer.group_harness import Harness, Worker
 from tests.helpers.waiting import until
 
+pytestmark = pytest.mark.slow
+
 TIMEOUT_S = 60.0
 
 
@@ -46,7 +48,6 @@ async def until_commits_complete(*members: Worker) -> None:
     await until(lambda: not any(member.is_committing for member in members), "the commits have completed")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("assignor", [RANGE, COOPERATIVE_STICKY], ids=lambda assignor: assignor.name)
 @simulated(config={"min.insync.replicas": "2"})
 async def test_every_record_is_consumed_once_as_members_join_and_leave(world: World, assignor: Assignor) -> None:
@@ -72,7 +73,6 @@ async def test_every_record_is_consumed_once_as_members_join_and_leave(world: Wo
     assert [what for what, _ in first.events + second.events if what == "lost"] == []
 
 
-@pytest.mark.slow
 @simulated(config={"min.insync.replicas": "2"})
 async def test_group_survives_a_killed_coordinator(world: World) -> None:
     harness = await start(world)
@@ -96,7 +96,6 @@ async def test_group_survives_a_killed_coordinator(world: World) -> None:
     assert sum(committed.values()) == 1000
 
 
-@pytest.mark.slow
 @simulated(brokers=1)
 async def test_removed_member_loses_its_partitions_and_rejoins(world: World) -> None:
     harness = await start(world)
@@ -114,7 +113,6 @@ async def test_removed_member_loses_its_partitions_and_rejoins(world: World) -> 
     assert first.consumer.member.member_id != before.member_id
 
 
-@pytest.mark.slow
 @simulated(brokers=1)
 async def test_member_leaves_after_max_poll_interval_and_rejoins_on_poll(world: World) -> None:
     harness = await start(world)
@@ -138,7 +136,6 @@ async def test_member_leaves_after_max_poll_interval_and_rejoins_on_poll(world: 
         assert idle.member.member_id != before.member_id
 
 
-@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize(
     ("is_polling", "max_poll_interval_s", "expected"),
     [(True, None, [False]), (False, None, [True, "timeout"]), (True, 60, [False]), (False, 60, [True])],
@@ -174,7 +171,6 @@ async def test_only_a_rebalance_between_polls_asks_for_a_poll_and_keeps_a_given_
         await other.stop()
 
 
-@pytest.mark.slow
 @simulated(brokers=1)
 async def test_static_member_rejoins_without_rebalance_and_fences_a_duplicate(world: World) -> None:
     harness = await start(world)
@@ -194,7 +190,6 @@ async def test_static_member_rejoins_without_rebalance_and_fences_a_duplicate(wo
     await until(lambda: double.partitions == partitions, "the newer instance owns the partitions")
 
 
-@pytest.mark.slow
 @simulated(brokers=1)
 async def test_former_member_cannot_commit_and_committed_offsets_are_read_back(world: World) -> None:
     harness = await start(world)
@@ -219,7 +214,6 @@ async def test_former_member_cannot_commit_and_committed_offsets_are_read_back(w
             await consumer.poll(TIMEOUT_S, max_records=0)
 
 
-@pytest.mark.slow
 @simulated(config={"min.insync.replicas": "2"})
 async def test_offsets_commit_in_a_transaction_and_aborted_records_are_skipped(world: World) -> None:
     harness = await start(world)

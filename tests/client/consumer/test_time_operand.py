@@ -131,7 +131,7 @@ WITH_ZONE = {
 """Timestamps and their ranks in time."""
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("field", [".at", "key", "header.at"])
 def test_plain_text_is_compared_by_time_only_if_both_sides_have_a_zone_or_neither(field):
     ranks = LOCAL | WITH_ZONE

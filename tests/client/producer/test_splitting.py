@@ -93,7 +93,7 @@ async def test_the_brokers_limits_apply(world: World, kind: str) -> None:
     await check_split(world, kind, numbered(150, 8000))
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["acks=all", "transaction"])
 @simulated(brokers=1)
 async def test_a_client_that_may_not_describe_the_topic_splits_rejected_batches(

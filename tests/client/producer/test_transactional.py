@@ -16,7 +16,7 @@ def client():
         yield client
 
 
-@pytest.mark.quick_sample(one_in=8)
+@pytest.mark.slow
 @pytest.mark.parametrize("is_delivered", [False, True], ids=["request lost", "response lost"])
 @pytest.mark.parametrize(
     ("old_protocol", "failing"),

@@ -273,6 +273,7 @@ def test_the_second_to_last_broker_leaves_alone_if_the_last_one_keeps_running() 
     assert (partition.leader, partition.isr, partition.elr, partition.last_known_elr) == (2, (2,), (), ())
 
 
+@pytest.mark.slow
 def test_the_size_of_a_report_is_limited() -> None:
     entry = encode_log_end((NEW_DISK, 0), LogEnd(0, *COMPLETE))
     assert decode_log_ends(entry * MAX_ENTRIES) == {(NEW_DISK, 0): LogEnd(0, *COMPLETE)}

@@ -49,6 +49,7 @@ def voter_ids_on(*nodes: Node) -> list[list[int]]:
     return [sorted(node.core.log.voters.ids) for node in nodes]
 
 
+@pytest.mark.slow
 def test_added_observer_becomes_a_voter(quorum: Quorum) -> None:
     leader, second, third, joining = with_observers(quorum, 3, 1)
     assert leader.receive(add(4)) is None

@@ -127,7 +127,7 @@ async def test_damage_is_recognised_in_a_log_from_an_earlier_release(bit: int) -
         await node.start()
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [20, 700, 3000])
 def test_power_loss_in_a_log_from_an_earlier_release_is_not_corruption(size: int) -> None:
     for seed in range(100):
@@ -201,7 +201,7 @@ def test_a_segment_that_a_power_cut_brought_back_leaves_no_gap() -> None:
     assert (outline.start_offset, outline.end_offset, outline.snapshots) == (4, 6, [OffsetAndEpoch(4, 1)])
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("voters", [2, 3])
 async def test_a_damaged_voter_fetches_its_log_again_and_keeps_a_backup(voters: int) -> None:
     machines = Machines(voters)

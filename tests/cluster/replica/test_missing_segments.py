@@ -100,7 +100,7 @@ async def test_leader_copies_the_log_before_it_leads_again(world, base_offset, h
         assert (replica(broker).log.log_start_offset, replica(broker).log.size) == (0, replica(leader).log.size)
 
 
-@pytest.mark.quick_sample(one_in=10)
+@pytest.mark.slow
 @every_position
 @pytest.mark.parametrize("how", ["read", "stop", "kill"])
 @simulated(brokers=1, config=CONFIG)

@@ -47,6 +47,7 @@ def test_faults_depend_on_the_seed_but_not_on_names_or_other_apis():
     assert mixed == kinds(7, [WRITE] * 1_000) != kinds(13, [WRITE] * 1_000)
 
 
+@pytest.mark.quick_sample(one_in=10)
 @pytest.mark.parametrize("seed", range(10))
 def test_a_retry_succeeds_and_faults_become_rare_without_ending(seed):
     found = kinds(seed, [WRITE] * 5_000)
@@ -106,6 +107,7 @@ def test_invalid_settings_are_rejected(settings):
         ChaosPlan.parse(0, **settings)
 
 
+@pytest.mark.slow
 def test_the_least_recently_used_stream_is_evicted():
     schedule = ChaosSchedule(ChaosPlan(0))
     for number in range(MAX_STREAMS + 1):

@@ -57,7 +57,7 @@ def fetch_parcels(client, *indexes):
     client.fetch(None, topics=[{"topic_id": "parcels", "partitions": [{"partition": index} for index in indexes]}])
 
 
-@pytest.mark.quick_sample(one_in=6)
+@pytest.mark.slow
 @pytest.mark.parametrize("order", list(permutations(range(3))), ids=str)
 def test_a_member_is_kept_while_any_of_its_connections_is_open(world, order):
     clients = [world.connect() for _ in order]
@@ -123,7 +123,7 @@ def test_only_records_that_are_new_to_a_connection_renew_the_time_of_a_read(worl
         assert (reads(world)[0].age_s < 1) == is_new
 
 
-@pytest.mark.quick_sample(one_in=5)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("received", "timestamp", "offset", "expected"),
     [

@@ -83,7 +83,7 @@ def test_a_hold_does_not_delay_or_survive_a_restart():
         assert world.env.clock.monotonic() - began_s < LEASE_S - 2
 
 
-@pytest.mark.quick_sample(one_in=4)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments", [{"topics": [1]}, {"topics": ["orders"]}, {"topics": ["orders"], "after": {"a": "b"}}, {"exempt": [1]}]
 )

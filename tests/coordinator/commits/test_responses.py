@@ -252,7 +252,7 @@ def test_every_api_that_names_a_group_or_transaction_is_in_a_script():
             assert (key in checked) != (key in NEVER_WAIT), key
 
 
-@pytest.mark.quick_sample(one_in=10)
+@pytest.mark.slow
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_response_is_withheld_until_the_write_is_committed(runner, script):
     runner.broker.run(runner.run_script(script))

@@ -65,7 +65,7 @@ async def loaded(log, **options):
     return state
 
 
-@pytest.mark.quick_sample(one_in=9)
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(25))
 async def test_skipping_changes_neither_offsets_nor_groups_nor_open_transactions(seed):
     log = random_log(Random(seed))

@@ -82,7 +82,7 @@ def test_56_kb_fit_without_a_reader(connect, kind, size, records_per_write):
         assert fill(sink, [bytes(size)] * min(records_per_write, count - first)).is_done
 
 
-@pytest.mark.quick_sample(one_in=4)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "longest"), [("pipe", 65_536), ("large pipe", 4096), ("socket", 65_536), ("tcp", 20_000)]
 )

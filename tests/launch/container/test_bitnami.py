@@ -91,6 +91,7 @@ def test_a_mounted_jaas_file_replaces_the_user_variables(
     assert not accepts_password(config, "user", "bitnami")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["SSL", "SASL_SSL"])
 def test_client_auth_can_be_required_for_one_listener(tmp_path: Path, image: dict[str, str], protocol: str) -> None:
     files = mount_certificates(tmp_path / "mount" / "certs")
@@ -131,6 +132,7 @@ def test_a_mounted_file_may_name_the_copies_of_mounted_stores(tmp_path: Path, im
     assert principal_by_tls(config, files.client) == "CN=client"
 
 
+@pytest.mark.slow
 def test_sasl_listener_names_keep_their_underscore(tmp_path: Path) -> None:
     files = Certificates(tmp_path)
     properties = {

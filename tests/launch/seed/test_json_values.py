@@ -26,6 +26,7 @@ def test_structured_value_becomes_json(suffix: str, tmp_path: Path) -> None:
     assert read_seed(file).topics[0].records[0].value == json.dumps(EXPECTED).encode()
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize(
     ("value", "reason"),
     [

@@ -206,7 +206,7 @@ def test_a_kill_at_any_request_would_leave_at_most_one_topic_without_its_records
     assert (max(counts), lacking) == (1, set())
 
 
-@pytest.mark.quick_sample(one_in=7)
+@pytest.mark.slow
 @pytest.mark.parametrize("undo_failure", [False, True])
 @pytest.mark.parametrize("others", [GOOD, {}], ids=["records", "no records"])
 @pytest.mark.parametrize("fault", [*BAD_SETTINGS, *BAD_RECORDS])

@@ -33,7 +33,7 @@ def cluster():
         yield cluster
 
 
-@pytest.mark.quick_sample(one_in=4)
+@pytest.mark.quick_sample(one_in=16)
 @pytest.mark.parametrize(
     ("user", "options", "schemas", "warning"),
     [
@@ -77,6 +77,7 @@ def test_a_clone_has_all_schemas_or_warns(cluster, tmp_path, monkeypatch, user, 
         assert warning in errors
 
 
+@pytest.mark.quick_sample(one_in=2)
 @pytest.mark.parametrize("is_named", [False, True], ids=["added", "named"])
 def test_the_modes_of_the_source_are_copied_only_if_its_topic_is_named(is_named):
     modes = [subject_record(MODE, "", {"mode": "READONLY"}), subject_record(MODE, "s1", {"mode": "IMPORT"})]

@@ -63,7 +63,7 @@ def test_the_limit_of_nesting():
         parse("- " * (MAX_DEPTH + 1), SeedProgress())
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 def test_the_nodes_of_finished_records_are_freed():
     text = "records:\n" + "  - {value: {book: 1234, shelf: B}}\n" * 200
     tracemalloc.start()

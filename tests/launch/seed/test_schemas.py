@@ -110,6 +110,7 @@ def load(monkeypatch):
     return load
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(
     ("subjects", "texts", "reused"),
     [

@@ -152,6 +152,7 @@ def steps(monkeypatch):
     return steps
 
 
+@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize(
     ("seed", "has_registry", "loads_schemas", "uses_registry"),
     [

@@ -45,6 +45,7 @@ async def run_exchange(ours: Any, theirs: Any) -> Principal | None:
     return last.principal
 
 
+@pytest.mark.quick_sample(one_in=4)
 @pytest.mark.parametrize("mechanism", SCRAM_MECHANISMS)
 @pytest.mark.parametrize(("user", "password"), [("alice", "secret"), ("a,b=c", "ü=, ")])
 async def test_correct_password_authenticates(mechanism: str, user: str, password: str) -> None:

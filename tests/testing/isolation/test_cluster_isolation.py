@@ -23,7 +23,7 @@ def test_a_block_rejects_other_modes():
         isolation.isolated("all")
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @BLOCK_MODES
 def test_a_block_starts_a_stopped_cluster_and_cleans_up_even_if_it_fails(suite, mode):
     suite.raw.produce("orders", "seeded")
@@ -113,6 +113,7 @@ def test_the_other_modes_send_no_request_for_the_mode_records(suite, monkeypatch
     read.assert_not_called()
 
 
+@pytest.mark.slow
 def test_only_the_topics_of_a_seed_that_was_loaded_again_keep_their_records(suite):
     with suite.test():
         made_ms = suite.now_ms()
@@ -131,6 +132,7 @@ def test_clearing_the_logs_leaves_a_request_log_disabled(logs_requests):
     assert (cluster.clear_requests.called, state.begin_test.called) == (logs_requests, True)
 
 
+@pytest.mark.slow
 def test_the_mode_records_connects_again_only_if_a_test_has_closed_the_client(suite, monkeypatch):
     suite.kafka.with_timeout = Mock(return_value=nullcontext(suite.raw))
     for is_closed in (False, True):

@@ -64,7 +64,7 @@ def test_a_late_record_does_not_make_assert_consumed_pass(suite, earlier_ms):
             kafka.assert_committed("shop", "orders", timeout=0)
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["topics", "reset"])
 def test_the_other_modes_show_a_late_record_with_a_note(suite, earlier_ms, mode):
     with suite.test(mode) as kafka:
@@ -95,7 +95,7 @@ def test_the_boundary_of_a_window_is_not_late(suite, window_ms):
         assert values(kafka.consume("totals")) == ["0"]
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("is_transactional", [False, True])
 def test_a_timestamp_that_the_service_copies_from_this_tests_input_is_not_late(suite, earlier_ms, is_transactional):
     with suite.test() as kafka:
@@ -162,7 +162,7 @@ def test_the_time_of_a_broker_that_an_earlier_test_has_frozen_is_not_late(suite)
         assert values(kafka.consume("orders")) == ["produced"]
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("is_committed", [False, True])
 def test_a_late_record_in_a_transaction_is_hidden(suite, earlier_ms, is_committed):
     with suite.test() as kafka:
@@ -174,7 +174,7 @@ def test_a_late_record_in_a_transaction_is_hidden(suite, earlier_ms, is_committe
             kafka.assert_not_produced("orders", read_committed=read_committed, timeout=0)
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["topics", "reset"])
 def test_a_late_record_of_a_test_without_a_fixture_is_noted(suite, mode):
     with suite.test(mode):

@@ -22,6 +22,7 @@ def ask_everything(connection):
     ]
 
 
+@pytest.mark.slow
 def test_each_kind_of_leftover_has_a_line(suite):
     kafka, connection = suite.raw, connection_of(suite.raw)
     kafka.produce("unchanged", "tea")

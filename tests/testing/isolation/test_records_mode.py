@@ -44,7 +44,7 @@ def test_a_search_by_timestamp_finds_only_this_tests_records(suite, policy):
         assert (kafka.offsets("stock", EARLIEST), kafka.offsets("stock")) == ({0: 1}, {0: 3})
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 2, 3])
 def test_a_topic_that_is_created_again_has_no_old_records(suite, count):
     with suite.test() as kafka:
@@ -128,6 +128,7 @@ def test_a_restore_brings_back_the_records_of_a_wider_fixture(suite):
         assert suite.report() == []
 
 
+@pytest.mark.slow
 def test_what_a_wider_fixture_restores_outlives_the_tests(suite):
     with suite.test() as kafka:
         kafka.produce("orders", "saved")
@@ -165,7 +166,7 @@ def test_the_cleanup_of_the_mode_topics_is_finished_before_the_next_test(suite):
 CREATED = {"partitions": 2, "config": {"cleanup.policy": "compact,delete", "min.cleanable.dirty.ratio": "0.50"}}
 
 
-@pytest.mark.quick_sample(one_in=5)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments",
     [
@@ -183,7 +184,7 @@ def test_topic_accepts_an_existing_topic_whose_arguments_match(suite, arguments)
         assert kafka.topic("stock", **arguments) == "stock"
 
 
-@pytest.mark.quick_sample(one_in=5)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "difference"),
     [
@@ -211,7 +212,7 @@ def test_topic_still_rejects_an_existing_topic_in_the_other_modes(suite, mode):
         kafka.topic("orders")
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.slow
 @POLICIES
 def test_seed_fills_a_topic_that_the_isolation_has_emptied(suite, policy):
     seed = {"topics": {"stock": {"config": {"cleanup.policy": policy}, "records": [{"key": "tea", "value": "7"}]}}}

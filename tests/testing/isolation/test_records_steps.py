@@ -105,6 +105,7 @@ def test_a_test_that_requests_the_cluster_late_keeps_records_that_may_be_its_own
     assert (generated in suite.raw.topics()) != has_begun, "a test that has begun owns its generated topics"
 
 
+@pytest.mark.slow
 def test_a_cluster_that_the_test_framework_does_not_know_is_prepared_at_its_first_use(suite):
     steps = suite.isolation.modes[RECORDS]
     suite.raw.produce("orders", "seeded")
@@ -125,6 +126,7 @@ def test_a_test_that_has_not_begun_removes_no_records(suite):
     assert values(suite.raw.consume("orders")) == ["tea"]
 
 
+@pytest.mark.slow
 def test_nested_wider_fixtures_keep_their_records_and_generated_topics(suite):
     with suite.test() as kafka:
         kafka.topic()

@@ -68,7 +68,7 @@ def test_a_fetch_session_that_stays_at_a_removed_offset_gets_the_new_records(sui
         assert outcome(client.fetch(None, session_id=session_id, session_epoch=3)) == 1
 
 
-@pytest.mark.quick_sample(one_in=4)
+@pytest.mark.slow
 @pytest.mark.parametrize("offset", [0, 3])
 @pytest.mark.parametrize("version", [4, 16])
 def test_a_parked_fetch_waits_for_the_next_record(suite, offset, version):
@@ -153,7 +153,7 @@ def test_followers_remove_the_records_and_each_can_take_over():
         assert outcome(suite.world.connect(broker=3).send(ApiKey.FETCH, fields, 12)) == OUT_OF_RANGE.name
 
 
-@pytest.mark.quick_sample(one_in=9)
+@pytest.mark.slow
 @pytest.mark.parametrize("ends", [3, "3", None, ["3"], [1.0], [True], [None], [[3]], [-1]], ids=repr)
 def test_the_endpoint_rejects_other_values_than_offsets(suite, ends):
     suite.kafka.topic("other")

@@ -21,7 +21,7 @@ def finish(suite, mode):
     steps.end_test(is_open_to_all=False)
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("keeps_existing", [False, True])
 def test_a_topic_from_before_the_kafka_fixture_is_kept_only_on_request(suite, keeps_existing):
     with suite.test(TOPICS, fixture=lambda: suite.raw.topic("early"), keeps_existing=keeps_existing) as kafka:
@@ -57,6 +57,7 @@ def test_a_period_excludes_its_first_millisecond_and_includes_its_last(suite):
     assert suite.raw.topics() == ["after", "at-start", "before", "orders"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_begun", [False, True])
 def test_the_topics_of_tests_without_a_step_are_deleted_before_the_next_test(suite, has_begun):
     suite.isolation.share(MODES)
@@ -225,7 +226,7 @@ def test_a_restore_by_the_test_removes_the_reason_for_that_note(suite):
     assert suite.notes == []
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", [TOPICS, RESET])
 def test_nothing_is_hidden_from_the_first_step_on_but_the_tests_period_counts_for_later_tests(suite, mode):
     suite.isolation.share(MODES)

@@ -36,7 +36,7 @@ def test_a_test_restarts_and_checks_only_the_programs_that_it_can_use(end):
             assert bool(failure_of(sharing.check_programs, servers)) == (is_seen and end == "crash"), case
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Kind.TEST, Kind.FIXTURE])
 def test_the_end_of_an_owner_notes_each_crash_and_leaves_only_running_orphans(kind):
     for plans in product(product(BOTH, BOTH), repeat=3):

@@ -94,7 +94,7 @@ def test_services_can_be_stopped_killed_and_restarted() -> None:
         test()
 
 
-@pytest.mark.quick_sample(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("is_restarted", [False, True])
 def test_pytest_timeout_ends_the_simulation(is_restarted: bool) -> None:
     """The pytest-timeout plugin raises its exception in whichever task or callback is running."""

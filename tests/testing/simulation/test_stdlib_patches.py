@@ -56,6 +56,7 @@ def test_time_and_randomness_follow_the_seed_and_are_restored_afterwards() -> No
     assert datetime.now(UTC).year > YEAR
 
 
+@pytest.mark.slow
 def test_simulated_now_is_an_ordinary_datetime() -> None:
     universe = Universe(1)
 
@@ -97,7 +98,7 @@ def test_other_threads_use_the_real_clock() -> None:
     assert found[0] > YEAR
 
 
-@pytest.mark.quick_sample(one_in=5)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted({"uuid1", "uuid4", "uuid6", "uuid7", "uuid8"} & vars(uuid).keys()))
 def test_uuids_do_not_depend_on_earlier_calls(name: str) -> None:
     generate = getattr(uuid, name)

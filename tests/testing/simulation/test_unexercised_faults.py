@@ -48,7 +48,7 @@ MISTAKES = {
 }
 
 
-@pytest.mark.quick_sample(one_in=10)
+@pytest.mark.slow
 @pytest.mark.parametrize("mistake", MISTAKES)
 def test_a_fault_that_tested_nothing_is_noted(notes, mistake):
     inject, cause = MISTAKES[mistake]
@@ -58,7 +58,7 @@ def test_a_fault_that_tested_nothing_is_noted(notes, mistake):
     assert cause in note
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", FAULT_KINDS)
 def test_an_injected_fault_is_not_noted(notes, kind):
     simulate(lambda world, anna: world.inject_faults(*world.services.values(), how=[kind], **OFTEN))

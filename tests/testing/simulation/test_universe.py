@@ -33,6 +33,7 @@ async def _serve() -> None:
     await server.serve_forever()
 
 
+@pytest.mark.slow
 def test_time_jumps_to_the_next_event(universe: Universe) -> None:
     async def main() -> float:
         await asyncio.sleep(3600)
@@ -66,6 +67,7 @@ def test_written_bytes_arrive_in_order(universe: Universe) -> None:
     assert universe.run(main()) == sent
 
 
+@pytest.mark.slow
 def test_slow_reader_applies_backpressure_to_the_writer(universe: Universe) -> None:
     async def deaf() -> None:
         async def listen(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -88,6 +90,7 @@ def test_slow_reader_applies_backpressure_to_the_writer(universe: Universe) -> N
     assert universe.run(main()) > 100
 
 
+@pytest.mark.slow
 def test_a_cut_link_delays_and_a_power_cut_is_silent(universe: Universe) -> None:
     async def main() -> None:
         server = universe.host("server")
@@ -113,6 +116,7 @@ def test_a_cut_link_delays_and_a_power_cut_is_silent(universe: Universe) -> None
     universe.run(main())
 
 
+@pytest.mark.slow
 def test_killed_process_closes_and_refuses_connections(universe: Universe) -> None:
     async def main() -> None:
         server = universe.host("server")
@@ -131,7 +135,7 @@ def test_killed_process_closes_and_refuses_connections(universe: Universe) -> No
     universe.run(main())
 
 
-@pytest.mark.quick_sample(one_in=4)
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_large_write_to_a_killed_process_resets_the_connection(seed: int) -> None:
     universe = Universe(seed)
@@ -158,6 +162,7 @@ def test_large_write_to_a_killed_process_resets_the_connection(seed: int) -> Non
         universe.close()
 
 
+@pytest.mark.slow
 def test_paused_process_continues_after_resume(universe: Universe) -> None:
     async def main() -> float:
         server = universe.host("server")
@@ -174,6 +179,7 @@ def test_paused_process_continues_after_resume(universe: Universe) -> None:
     assert universe.run(main()) > 31
 
 
+@pytest.mark.slow
 def test_thread_pool_work_runs_as_simulated_events(universe: Universe) -> None:
     done: list[int] = []
 

@@ -45,6 +45,7 @@ def combinations(*rows):
     ]
 
 
+@pytest.mark.quick_sample(one_in=7)
 @pytest.mark.parametrize(("name", "where", "field"), combinations(*HARMLESS))
 def test_a_correct_service_passes(name, where, field):
     twin = Twin(FORMATS[name], where, HARMLESS[field])
@@ -53,6 +54,7 @@ def test_a_correct_service_passes(name, where, field):
     assert not twin.failures(*REDELIVERY)
 
 
+@pytest.mark.quick_sample(one_in=9)
 @pytest.mark.parametrize("name", ["struct", "avro"])
 @pytest.mark.parametrize("where", ["value", "header"])
 @pytest.mark.parametrize("tick", [2.5, 3.5, 4.5, 5.5, 6.5])
@@ -85,6 +87,7 @@ def test_forgotten_state_is_found(name, where, field):
         assert results & {"wrong", "lost"}
 
 
+@pytest.mark.quick_sample(one_in=10)
 @pytest.mark.parametrize("name", ["struct", "little-endian", "msgpack"])
 @pytest.mark.parametrize("clock", ["seconds", "milliseconds"])
 @pytest.mark.parametrize("field", ["count", "attempts", "epoch"])
@@ -95,7 +98,7 @@ def test_the_bytes_beside_a_timestamp_are_compared(name, clock, field):
         assert twin.failures(*lives) == ({"wrong"} if field in FORGOTTEN else set())
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["struct", "little-endian", "protobuf"])
 def test_a_duration_of_control_bytes_may_grow_after_a_restart(name):
     twin = Twin(FORMATS[name], "value", lambda t: t.chance.randrange(1, 9) + 352 * bool(t.start))
@@ -114,6 +117,7 @@ def test_a_finding_shows_the_bytes():
     assert outcome.effects[0].startswith("value should be 0x0803, not 0x0801, in out: key ana")
 
 
+@pytest.mark.slow
 def test_a_change_without_any_excuse_is_wrong_if_it_recurs():
     def count(twin):  # only a stop after five inputs loses the state
         is_lost = len(twin.handled) - len(twin.remembered) == len(RESTART[0])
@@ -179,7 +183,7 @@ def test_an_id_is_found_between_any_bytes(data):
     assert [owner.id for owner in owners] == ["o-1"]
 
 
-@pytest.mark.quick_sample(one_in=4)
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_random_bytes_are_not_taken_for_short_ids(seed):
     orders = [order | {"country": f"{chr(ord('a') + n)}e"} for n, order in enumerate(ORDERS)]

@@ -23,7 +23,7 @@ def twin(ids, where, byte, first_run, **options):
     return Twin(FORMATS["struct"], where, noise, orders=orders, **options)
 
 
-@pytest.mark.quick_sample(one_in=10)
+@pytest.mark.quick_sample(one_in=40)
 @pytest.mark.parametrize("ids", ["o-{}", "{}", "100{}"])
 @pytest.mark.parametrize("where", ["value", "value without a key"])
 @pytest.mark.parametrize("byte", [b"0", b"1", b"k"])

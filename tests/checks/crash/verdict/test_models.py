@@ -56,7 +56,7 @@ def crash(runner, chance, *, commits_first):
     return order[:handled], order[committed:], order[committed : committed + chance.randint(0, 9)]
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.quick_sample(one_in=15)
 @pytest.mark.parametrize("name", MODELS)
 def test_a_correct_service_is_never_accused(name):
     for seed in SEEDS:
@@ -88,7 +88,7 @@ def test_a_loss_that_changes_the_final_effects_never_passes(name):
     assert reported >= len(SEEDS) / 2
 
 
-@pytest.mark.quick_sample(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name in MODELS if name.startswith("running")])
 def test_state_that_a_restart_forgets_never_passes(name):
     for seed in SEEDS:
