@@ -23,9 +23,17 @@ class NamedBranch(dict[str, Any]):
 class UnionDict(dict[str, Any], metaclass=LikeDict):
     """A record or a map in a union. `branch` is the record's full name, or "map"."""
 
-    def __init__(self, items: Mapping[str, Any], branch: str = "") -> None:
+    __slots__ = ("__weakref__", "branch")  # jsonpickle would add `__dict__` to the fields
+
+    def __init__(self, items: Mapping[str, Any] | tuple[()] = (), branch: str = "") -> None:
         super().__init__(items)
         self.branch = branch
+
+    def __getstate__(self) -> dict[str, str]:
+        return {"branch": self.branch}
+
+    def __setstate__(self, state: dict[str, str]) -> None:
+        self.branch = state["branch"]
 
 
 def without_branch_names(value: Any) -> Any:

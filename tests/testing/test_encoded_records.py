@@ -9,6 +9,7 @@ import yaml
 from dirty_equals import IsOneOf
 from google.protobuf.api_pb2 import Method
 
+from blumfeld.client.union_values import UnionDict
 from blumfeld.testing.helpers import notices
 from blumfeld.testing.helpers.matching.protobuf import register_with_yaml
 from tests.helpers.protobuf_defaults import ORDER, PROTO2, PROTO3
@@ -92,6 +93,7 @@ def test_an_argument_and_its_copies_pass_for_dicts_and_keep_the_defaults(client,
         assert each == ORDER
         assert each["cents"] == 0
         assert each["lines"][1]["cups"] == 0
+        assert not hasattr(each, "__dict__")  # jsonpickle would take it for a field
         kind = type(each)
         assert operator.eq(kind, dict)
         assert not operator.ne(dict, kind)  # as DeepDiff compares types
@@ -276,3 +278,12 @@ def test_without_a_registry_any_bytes_may_fit_a_schema_id_in_a_header(notes):
         client.produce("users", b"\x06ana", headers={"__value_schema_id": (1).to_bytes(5)})
         client.assert_not_produced("users", b"ben", timeout=0)
     assert notes == []
+
+
+@pytest.mark.parametrize("protocol", [0, pickle.HIGHEST_PROTOCOL])
+def test_a_pickled_record_of_a_union_keeps_its_branch(protocol):
+    card = pickle.loads(pickle.dumps(UnionDict({"number": "1"}, "Card"), protocol))
+    assert card == {"number": "1"}
+    assert card.branch == "Card"
+    assert not hasattr(card, "__dict__")  # jsonpickle would take it for a field
+    assert type(card)() == {}  # as jsonpickle begins the copy of a dict

@@ -49,6 +49,8 @@ class StoredFields(dict[str, Any], metaclass=LikeDict):
         missed: Receives the name and the default of each watched field for which `get` has given None.
     """
 
+    __slots__ = ("__weakref__", "_defaults", "_missed", "_watched")  # jsonpickle would add `__dict__` to the fields
+
     def __init__(
         self,
         fields: Any = (),
@@ -60,6 +62,9 @@ class StoredFields(dict[str, Any], metaclass=LikeDict):
         self._defaults = defaults or {}
         self._watched = watched
         self._missed = {} if missed is None else missed
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (dict(self), self._defaults, self._watched, self._missed)
 
     def __missing__(self, name: str) -> Any:
         return self._defaults[name]
