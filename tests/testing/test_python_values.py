@@ -186,7 +186,6 @@ def test_a_near_miss_covers_the_key_and_the_headers(client, topic, notes):
     assert len(notes) == 1
 
 
-@pytest.mark.quick_sample(one_in=8)
 @pytest.mark.parametrize("is_nested", [False, True])
 @pytest.mark.parametrize(
     ("unwanted", "answer", "is_noted"),

@@ -278,7 +278,6 @@ async def test_successor_wait_is_extended_while_elections_continue(admin: Admin)
     assert (await pending).topics[0].partitions[0].leader_id == 2
 
 
-@pytest.mark.slow
 async def test_large_response_matches_individual_responses(admin: Admin) -> None:
     names = [f"topic-{n}" for n in range(MAX_INLINE_PARTITIONS)]
     for name in names:

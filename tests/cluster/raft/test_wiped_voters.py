@@ -105,7 +105,6 @@ async def test_a_blank_voter_does_not_elect_a_voter_that_lacks_committed_records
     await machines.stop()
 
 
-@pytest.mark.slow
 def test_a_blank_voter_does_not_elect_itself_while_it_waits_for_a_voter() -> None:
     quorum = Quorum().of(3).with_leader(1)
     leader, behind, wiped = quorum
