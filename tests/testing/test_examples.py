@@ -68,9 +68,7 @@ def test_an_order_is_sent(kafka):
 
 
 @pytest.mark.slow
-def test_recipe_for_an_address_that_is_read_at_import(
-    tmp_path: Path, reader_environment: dict[str, str]
-) -> None:
+def test_recipe_for_an_address_that_is_read_at_import(tmp_path: Path, reader_environment: dict[str, str]) -> None:
     page = ROOT / "README.md"
     guide = (GUIDES / "testing-services.md").read_text(encoding="utf-8")
     section = guide.partition("## Code that tests import")[2].partition("\n## ")[0]

@@ -2,8 +2,6 @@
 
 from collections import deque
 
-import pytest
-
 from blumfeld.testing import uncommitted_matches
 from blumfeld.testing.helpers import notices
 from tests.helpers.simulated_kafka import simulated_kafka
