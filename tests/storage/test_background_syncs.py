@@ -9,8 +9,8 @@ import pytest
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.storage.background_syncs import MAX_RUNNING
-from blumfeld.storage.log import extent
-from blumfeld.storage.log.flush import roll_needs_sync
+from blumfeld.storage.log import extent, truncation
+from blumfeld.storage.log.flush import mark_truncated, roll_needs_sync
 from tests.storage.manager_harness import ID_A, LogManagerHarness, ManualExecutor, all_offsets, fill
 
 HISTORIES = ["new", "restarted", "killed", "truncated", "truncated across segments", "discarded"]
@@ -133,6 +133,29 @@ def test_flush_that_begins_during_a_truncation_does_not_count_it_as_durable_with
     may_finish.set()
     flusher.join()
     assert log.has_unsynced_truncation or log.active.data.path in synced
+
+
+@pytest.mark.parametrize("up_to", [0, None])
+@pytest.mark.parametrize("history", HISTORIES)
+def test_flush_succeeds_while_a_discard_has_removed_all_segments(monkeypatch, history, up_to):
+    harness = new_harness()
+    log = log_after(harness, history)
+    fill(log, clock=harness.clock)
+    log.flush()  # With outdated metadata files, the next flush would wait for the discard.
+    mark_truncated(log)
+    create_segment = truncation._create_segment
+
+    def flush_and_create_segment(*arguments):
+        assert not log.segments
+        log.flush(up_to)
+        return create_segment(*arguments)
+
+    monkeypatch.setattr(truncation, "_create_segment", flush_and_create_segment)
+    log.truncate_and_start_at(100)
+    assert log.has_unsynced_truncation
+    fill(log, clock=harness.clock)
+    assert log.recovery_point <= 100
+    assert log.flush() == 103
 
 
 def test_early_extent_checkpoint_accepts_later_retention_by_apache_kafka():
