@@ -56,11 +56,14 @@ class LivenessProbe:
         self._disconnected = disconnected
         self._unreachable = unreachable
         self._connections: dict[int, int] = {}
+        self._client_hosts: dict[int, str] = {}
+        """The IP address from which each broker's latest heartbeat came."""
         self._probes: dict[int, asyncio.Task[None]] = {}
 
-    def on_heartbeat(self, broker_id: int, connection_id: int) -> None:
+    def on_heartbeat(self, broker_id: int, connection_id: int, client_host: str) -> None:
         """Record that the connection carries the broker's heartbeats."""
         self._connections[connection_id] = broker_id
+        self._client_hosts[broker_id] = client_host
 
     def on_connection_lost(self, connection_id: int) -> None:
         """Check whether a broker is still running after a connection that carried its heartbeats has closed.
@@ -85,6 +88,7 @@ class LivenessProbe:
     def reset(self) -> None:
         """Clear the tracked connections and cancel all probes."""
         self._connections.clear()
+        self._client_hosts.clear()
         for task in list(self._probes.values()):
             task.cancel()
 
@@ -98,9 +102,15 @@ class LivenessProbe:
         if self._inter_broker_listener is not None:
             return broker.listeners.get(self._inter_broker_listener)
         for endpoint in broker.listeners.values():
-            if self._is_on_loopback or not is_loopback(endpoint.host):
+            if not is_loopback(endpoint.host) or self._is_on_this_host(broker.id):
                 return endpoint
         return None
+
+    def _is_on_this_host(self, broker_id: int) -> bool:
+        if self._is_on_loopback:
+            return True
+        address = self._client_hosts.get(broker_id, "")
+        return bool(address) and self._env.network.names.is_local_address(address)
 
     async def _probe(self, broker_id: int) -> None:
         from blumfeld.rpc.node_client import Refused, probe  # A single node never needs this import.

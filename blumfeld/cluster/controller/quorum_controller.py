@@ -192,7 +192,7 @@ class QuorumController:
         if term is None:
             return _completed_future(error_response(request, ErrorCode.NOT_CONTROLLER))
         if context.connection_id >= 0 and isinstance(request, BrokerHeartbeatRequest):
-            self._liveness_probe.on_heartbeat(request.broker_id, context.connection_id)
+            self._liveness_probe.on_heartbeat(request.broker_id, context.connection_id, context.client_host)
         state = self._controller_state(term, context)
         mutation_quota = self._mutation_quota(key, state) if self._image.security.quotas else None
         if mutation_quota is None and self._is_expensive(key, request):

@@ -1,10 +1,13 @@
 """The controller probes only addresses that lead to the broker, in whichever order the broker lists its listeners."""
 
 import asyncio
+from unittest.mock import Mock
 
 import pytest
 
+from blumfeld.cluster.controller.liveness_probe import LivenessProbe
 from blumfeld.cluster.controller.quorum_controller import QuorumController
+from blumfeld.cluster.metadata.cluster import Endpoint
 from blumfeld.config.kafka_config import load
 from blumfeld.testing.simulation import SimulatedCluster, Universe
 from blumfeld.testing.simulation import cluster as simulated_cluster
@@ -67,3 +70,31 @@ def test_only_a_stopped_broker_counts_as_dead(monkeypatch, refused, brokers, con
         universe.run(main(), limit_s=600)
     finally:
         universe.close()
+
+
+@pytest.mark.parametrize(("source", "is_probed"), [("127.0.0.1", True), ("controller", True), ("other", False)])
+def test_localhost_is_probed_if_the_heartbeats_came_from_the_controllers_host(source, is_probed):
+    universe = Universe(seed=1)
+    addresses = {name: universe.host(name).address for name in ("controller", "other")}
+    image = Mock()
+    image.cluster.brokers = {1: Mock(id=1, listeners={"PLAINTEXT": Endpoint("PLAINTEXT", "localhost", 19092, 0)})}
+    unreachable = []
+
+    async def main():
+        probe = LivenessProbe(
+            universe.host("controller").env(),
+            lambda: image,
+            inter_broker_listener=None,
+            is_on_loopback=False,
+            disconnected=Mock(),
+            unreachable=unreachable.append,
+        )
+        probe.on_heartbeat(1, connection_id=5, client_host=addresses.get(source, source))
+        probe.on_connection_lost(5)
+        await asyncio.sleep(2)
+
+    try:
+        universe.run(main(), on="controller")
+    finally:
+        universe.close()
+    assert unreachable == ([1] if is_probed else [])
