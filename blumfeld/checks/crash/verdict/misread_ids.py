@@ -4,15 +4,18 @@ Binary data has no separators. `o-1` reads as `o-10` if the next byte is 0x30, a
 
 - `unreadable_places`: The clean runs have equally many binary effects, but read other IDs in them. Only the parts that
   are text then name the inputs.
-- `reassign`: An effect has new bytes and two readings. It gets the one that agrees with the clean runs.
+- `reassign`: An effect has new bytes and two readings. It gets the one that agrees with the clean runs. An ID
+  between the same two bytes as in a clean run has only one reading, so a repeat of `o-10` cannot hide a lost `o-1`.
 
 Invariant: no effect is added or removed, so a run with too few or too many effects still differs from the clean runs.
 """
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.checks.crash.verdict.content import Content, is_inside
@@ -39,9 +42,14 @@ def reassign(expectation: Expectation, actual: Cells) -> None:
     clean = expectation.clean
     known = {tuple(effect.undecoded.values()) for effects in clean.values() for effect in effects}
 
+    @cache
+    def clean_contexts(cell: Cell) -> set[bytes]:
+        return {context for effect in clean.get(cell, ()) for context in _id_contexts(effect, cell)}
+
     def doubtful(cell: Cell) -> list[Content]:
         effects = () if cell.stream in expectation.batches else actual[cell]
-        return [e for e in effects if e.binary_parts and tuple(e.undecoded.values()) not in known]
+        new = (e for e in effects if e.binary_parts and tuple(e.undecoded.values()) not in known)
+        return [e for e in new if _id_contexts(e, cell).isdisjoint(clean_contexts(cell))]
 
     def surplus(cell: Cell) -> int:
         return len(actual.get(cell, ())) - len(clean.get(cell, ()))
@@ -94,6 +102,14 @@ def _with_same_text(expectation: Expectation, effect: Content, cell: Cell) -> li
         for clean in expectation.clean.get(cell, ())
         if all(is_inside(path, effect.binary_parts) for path in expectation.changes(cell, clean, effect))
     ]
+
+
+def _id_contexts(effect: Content, cell: Cell) -> set[bytes]:
+    """Return each occurrence of a cell's ID in the binary parts of an effect, with the byte on either side."""
+    if cell.owner is None:
+        return set()
+    pattern = b"(?is).?" + re.escape(cell.owner.id.encode(errors="replace")) + b".?"
+    return {context for part in effect.binary_parts for context in re.findall(pattern, effect.undecoded[part])}
 
 
 def _spells(effect: Content, cell: Cell) -> bool:

@@ -54,8 +54,9 @@ MAX_KNOWN_EFFECTS: Final = 50_000
 MIN_EMBEDDED_LENGTH: Final = 3
 """The length from which random bytes are unlikely to spell an ID."""
 MIN_UNMISTAKABLE_LENGTH: Final = 8
-"""The length from which an ID of only letters or only digits is unlikely to be a piece of another word or number."""
+"""The length from which an ID is unlikely to be a piece of another word, a number or a UUID."""
 _MSGPACK_STRING: Final = 0xA0
+_HEX_DIGITS: Final = re.compile(rb"[0-9a-f]+")
 _ANYWHERE: Final = ""
 _INDEX: Final = re.compile(r"\.\d+(?=\.|$)")
 _COUNTER: Final = re.compile(r"(?<!ac)count|processed|handled|offset|total|size", re.IGNORECASE)
@@ -328,9 +329,14 @@ def _find_embedded(ids: Sequence[bytes], data: bytes) -> _Embedded:
         if sized := [text for text in texts if start and _is_length(data[start - 1], len(text))]:
             found.add(max(sized, key=len))
             misread.add(longest)
-        elif len(longest) >= MIN_UNMISTAKABLE_LENGTH or (not longest.isalpha() and number(longest.decode()) is None):
+        elif len(longest) >= MIN_UNMISTAKABLE_LENGTH or not _may_be_fragment(longest):
             found.add(longest)
     return _Embedded(frozenset(map(bytes.decode, found)), frozenset(map(bytes.decode, misread - found)))
+
+
+def _may_be_fragment(text: bytes) -> bool:
+    """Return whether an ID could be a piece of a word, a number or a UUID."""
+    return text.isalpha() or number(text.decode()) is not None or _HEX_DIGITS.fullmatch(text) is not None
 
 
 def _is_length(byte: int, length: int) -> bool:

@@ -8,6 +8,8 @@ from tests.checks.crash.verdict.models import ALL
 from tests.checks.crash.verdict.twins import FORMATS, ORDERS, Twin
 
 RESTART, REDELIVERY, LOSS = (ALL[:5], ALL[5:]), (ALL[:6], ALL[4:]), (ALL[:5], ALL[6:])
+LOSS_AND_REDELIVERY = ALL[1:11], ALL[9:]
+"""The first order is lost, and the tenth and eleventh are repeated."""
 CLEAN_RUNS = 2
 
 
@@ -42,6 +44,23 @@ def test_a_byte_that_extends_an_id_changes_no_result(ids, where, byte, first_run
 def test_a_repeat_of_another_input_hides_no_loss():
     service = twin("o-{}", "value without a key", b"\0", CLEAN_RUNS)
     assert service.failures(ALL[:5], [ALL[4], *ALL[6:]]) == {"lost"}
+
+
+@pytest.mark.parametrize("ids", ["o-{}", "{}", "{}-eu"])
+def test_a_repeat_of_a_longer_id_between_constant_bytes_hides_no_loss(ids):
+    orders = [order | {"id": ids.format(n)} for n, order in enumerate(ORDERS, 1)]
+    service = Twin(FORMATS["protobuf"], "value without a key", lambda twin: int(twin.now_s * 1000), orders=orders)
+    assert service.failures(*LOSS_AND_REDELIVERY) == {"lost"}
+
+
+def test_a_trace_id_that_spells_a_short_id_hides_no_loss():
+    orders = [order | {"id": f"A{n:02}"} for n, order in enumerate(ORDERS, 1)]
+
+    def trace_id(twin):
+        return f"7f{twin.chance.choice(['a01', 'ccc', 'ddd', 'eee'])}{twin.chance.randbytes(4).hex()}"
+
+    service = Twin(FORMATS["protobuf"], "value without a key", trace_id, orders=orders)
+    assert service.failures(*LOSS_AND_REDELIVERY) == {"lost"}
 
 
 def test_an_epoch_may_look_like_the_length_of_a_shorter_id():
