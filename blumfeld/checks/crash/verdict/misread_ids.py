@@ -108,8 +108,12 @@ def _id_contexts(effect: Content, cell: Cell) -> set[bytes]:
     """Return each occurrence of a cell's ID in the binary parts of an effect, with the byte on either side."""
     if cell.owner is None:
         return set()
-    pattern = b"(?is).?" + re.escape(cell.owner.id.encode(errors="replace")) + b".?"
-    return {context for part in effect.binary_parts for context in re.findall(pattern, effect.undecoded[part])}
+    pattern = re.escape(cell.owner.id.encode(errors="replace"))
+    return {
+        match.string[max(match.start() - 1, 0) : match.end() + 1]
+        for part in effect.binary_parts
+        for match in re.finditer(pattern, effect.undecoded[part], re.IGNORECASE)
+    }
 
 
 def _spells(effect: Content, cell: Cell) -> bool:

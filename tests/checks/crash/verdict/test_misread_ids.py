@@ -63,6 +63,18 @@ def test_a_trace_id_that_spells_a_short_id_hides_no_loss():
     assert service.failures(*LOSS_AND_REDELIVERY) == {"lost"}
 
 
+def test_a_trace_id_that_ends_with_the_following_id_hides_no_loss():
+    orders = [order | {"id": str(n)} for n, order in enumerate(ORDERS, 1)]
+    calls = itertools.count()
+
+    def trace_id(twin):
+        is_clean_run = next(calls) < CLEAN_RUNS * len(ORDERS)
+        return twin.chance.randbytes(4).hex() + ("ccc" if is_clean_run else "c10")
+
+    service = Twin(FORMATS["avro"], "value without a key", trace_id, orders=orders)
+    assert service.failures(*LOSS_AND_REDELIVERY) == {"lost"}
+
+
 def test_an_epoch_may_look_like_the_length_of_a_shorter_id():
     orders = [order | {"id": f"o-{n}"} for n, order in enumerate(ORDERS, 1)]
     service = Twin(FORMATS["struct"], "value without a key", lambda twin: twin.start + 1, orders=orders)
