@@ -65,11 +65,9 @@ def test_a_trace_id_that_spells_a_short_id_hides_no_loss():
 
 def test_a_trace_id_that_ends_with_the_following_id_hides_no_loss():
     orders = [order | {"id": str(n)} for n, order in enumerate(ORDERS, 1)]
-    calls = itertools.count()
 
     def trace_id(twin):
-        is_clean_run = next(calls) < CLEAN_RUNS * len(ORDERS)
-        return twin.chance.randbytes(4).hex() + ("ccc" if is_clean_run else "c10")
+        return twin.chance.randbytes(4).hex() + ("c10" if twin.retries else "ccc")
 
     service = Twin(FORMATS["avro"], "value without a key", trace_id, orders=orders)
     assert service.failures(*LOSS_AND_REDELIVERY) == {"lost"}
