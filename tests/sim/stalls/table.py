@@ -332,12 +332,13 @@ COMMANDS = {
     f"{TOOL_ACL} --remove --force": (acl_count, 0, command(ADD_ACL)),
 }
 COMMAND_ERRORS = {
+    "decommission {leader} --execute": "have no leader to copy from",
     "elect-leaders --all": "down or out of sync",
     "groups shop --delete --execute": "GROUP_ID_NOT_FOUND",
     "kafka-consumer-groups --group shop --delete": "GROUP_ID_NOT_FOUND",
     "users remove alice": "RESOURCE_NOT_FOUND",
 }
-"""As in Kafka, a fenced broker cannot be elected, and a repeated request can fail on the effect of the first one."""
+"""As in Kafka, a fenced broker leads nothing, and a repeated request can fail on the effect of the first one."""
 TABLE = {
     **{f"kit {name}": row for name, row in KIT.items()},
     **{f"port {name}": row for name, row in PORT.items()},
