@@ -30,6 +30,8 @@ An election follows the removal of the current leader, for example.
 """
 FETCH_TIMEOUT_MS = 2000
 """The default of controller.quorum.fetch.timeout.ms. A running voter fetches several times in that period."""
+OBSERVER_RETRIES = 25
+"""The number of retries while an observer finds a new leader. They last longer than two fetch timeouts."""
 
 
 def _parse_voter(context: click.Context, parameter: click.Parameter, text: str | None) -> tuple[int, str, int] | None:
@@ -154,10 +156,22 @@ def _voters(description: DescribeQuorumResponse) -> dict[int, DescribeQuorumResp
     return {voter.replica_id: voter for voter in description.topics[0].partitions[0].current_voters}
 
 
+def _observers(
+    description: DescribeQuorumResponse, node_id: int
+) -> list[DescribeQuorumResponse.Topic.Partition.ReplicaState]:
+    return [observer for observer in description.topics[0].partitions[0].observers if observer.replica_id == node_id]
+
+
 async def _add(cluster: ClusterClient, description: DescribeQuorumResponse, node_id: int, host: str, port: int) -> None:
     from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterRequest
 
-    observers = [o for o in description.topics[0].partitions[0].observers if o.replica_id == node_id]
+    # A new leader lists an observer only after that observer's first fetch.
+    for _ in range(OBSERVER_RETRIES):
+        if _observers(description, node_id) or node_id in _voters(description):
+            break
+        await asyncio.sleep(RETRY_BACKOFF_S)
+        description = await describe_quorum(cluster)
+    observers = _observers(description, node_id)
     if not observers and node_id in _voters(description):
         raise click.ClickException(
             f"Node {node_id} is already a voter. To add it with another address, first remove it with --remove."
