@@ -9,6 +9,7 @@ import pytest
 from blumfeld.client.admin.acls import AclBinding, Operation, PatternType, Permission, ResourceType, create_acls
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import RequestFailed
+from blumfeld.client.topic_changes import TopicCreation
 from blumfeld.cluster.membership import controller_channel
 from blumfeld.control.injection.fault import REPLY, REQUEST, Fault
 from blumfeld.control.injection.fault_injector import FaultInjector
@@ -275,6 +276,35 @@ def test_seed_survives_a_lost_response_to_a_batch(scene, loss):
     seed = read_seed({"topics": [{"name": "a"}, {"name": "b"}]})
     assert scene.run(apply_seed(scene.client, seed)) == ["a", "b"]
     assert fault.fired == 1
+
+
+def test_repeated_creation_claims_only_the_topics_that_were_missing(scene):
+    topics = [
+        CreateTopicsRequest.Topic(name=name, num_partitions=1, replication_factor=1, assignments=[], configs=[])
+        for name in ("a", "old", "b")
+    ]
+    creation = TopicCreation(scene.client, topics)
+    scene.inject(CREATE, times=1, close=REPLY)
+    assert scene.error_of(creation.run()) == CONFLICTS[CREATE]
+    assert creation.created == {"a", "b"}
+
+
+def test_repeated_growth_succeeds_only_if_the_topic_had_fewer_partitions(scene):
+    for expected in None, CONFLICTS[GROW]:
+        scene.inject(GROW, times=1, close=REPLY)
+        assert scene.error_of(CHANGES[GROW](scene.client)) == expected
+
+
+def test_timed_out_deletion_is_retried_by_id(scene):
+    scene.inject(DELETE, times=1, error=ErrorCode.REQUEST_TIMED_OUT)
+    assert scene.error_of(scene.client.delete_topic("old")) is None
+    assert scene.topics() == {}
+
+
+def test_timed_out_deletion_is_not_retried_by_name(without_ids, scene):
+    scene.inject(DELETE, times=1, error=ErrorCode.REQUEST_TIMED_OUT)
+    assert scene.error_of(scene.client.delete_topic("old")) == ErrorCode.REQUEST_TIMED_OUT
+    assert scene.topics() == BEFORE
 
 
 # --- Real conflicts and injected errors ---

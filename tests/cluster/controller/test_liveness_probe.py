@@ -72,19 +72,19 @@ def test_only_a_stopped_broker_counts_as_dead(monkeypatch, refused, brokers, con
         universe.close()
 
 
-@pytest.mark.parametrize(("source", "is_probed"), [("127.0.0.1", True), ("controller", True), ("other", False)])
-def test_localhost_is_probed_if_the_heartbeats_came_from_the_controllers_host(source, is_probed):
+def dead_brokers(host, source, inter_broker_listener=None):
+    """Disconnect broker 1, whose PLAINTEXT listener refuses connections, and return the IDs reported as dead."""
     universe = Universe(seed=1)
     addresses = {name: universe.host(name).address for name in ("controller", "other")}
     image = Mock()
-    image.cluster.brokers = {1: Mock(id=1, listeners={"PLAINTEXT": Endpoint("PLAINTEXT", "localhost", 19092, 0)})}
+    image.cluster.brokers = {1: Mock(id=1, listeners={"PLAINTEXT": Endpoint("PLAINTEXT", host, 19092, 0)})}
     unreachable = []
 
     async def main():
         probe = LivenessProbe(
             universe.host("controller").env(),
             lambda: image,
-            inter_broker_listener=None,
+            inter_broker_listener=inter_broker_listener,
             is_on_loopback=False,
             disconnected=Mock(),
             unreachable=unreachable.append,
@@ -97,4 +97,14 @@ def test_localhost_is_probed_if_the_heartbeats_came_from_the_controllers_host(so
         universe.run(main(), on="controller")
     finally:
         universe.close()
-    assert unreachable == ([1] if is_probed else [])
+    return unreachable
+
+
+@pytest.mark.parametrize(("source", "is_probed"), [("127.0.0.1", True), ("controller", True), ("other", False)])
+def test_localhost_is_probed_if_the_heartbeats_came_from_the_controllers_host(source, is_probed):
+    assert dead_brokers("localhost", source) == ([1] if is_probed else [])
+
+
+@pytest.mark.parametrize(("inter_broker_listener", "is_probed"), [("PLAINTEXT", True), ("SSL", False), (None, True)])
+def test_only_the_inter_broker_listener_is_probed_if_it_is_known(inter_broker_listener, is_probed):
+    assert dead_brokers("other", "other", inter_broker_listener) == ([1] if is_probed else [])

@@ -401,3 +401,31 @@ async def test_fetcher_sleeps_during_its_reconnect_backoff(world: ListeningClust
         fetcher = fetchers._fetchers[1]
         await until(lambda: world[2].membership.unreachable and fetcher._timer)
         assert fetcher._timer.when() > asyncio.get_running_loop().time() + 60
+
+
+@pytest.mark.parametrize("failing_lookup", [1, 2], ids=["end offset", "start offset"])
+async def test_partition_whose_offset_lookup_fails_does_not_delay_the_others(
+    world: ListeningCluster, failing_lookup: int
+) -> None:
+    world.create_topic([1, 2], partitions=2)
+    for partition in world[1].replicas.all():
+        world.change(partition.index, isr=[1])
+        partition.append_as_leader(batch("x"), acks=1, now=0, now_ms=world.clock.time_ms())
+        partition.delete_records(1)
+    failed, other = world[2].replicas.all()
+    serve, asked = world.peer.handlers[ApiKey.LIST_OFFSETS], list[list[int]]()
+
+    def look_up(request: Any) -> Any:
+        partitions = request.topics[0].partitions
+        asked.append([partition.partition_index for partition in partitions])
+        if len(asked) == failing_lookup:
+            partitions[0].current_leader_epoch += 1  # The leader responds with UNKNOWN_LEADER_EPOCH.
+        return serve(request)
+
+    world.peer.handlers[ApiKey.LIST_OFFSETS] = look_up
+    async with fetching(world) as fetchers:
+        fetchers.follow(failed)
+        fetchers.follow(other)
+        await until(lambda: other.log_start_offset == 1, timeout_s=PROMPT_S)
+    assert asked == [[failed.index, other.index]] * 2, "the first pair of lookups suffices"
+    assert failed.log_start_offset == 0

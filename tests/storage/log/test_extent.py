@@ -3,10 +3,12 @@
 import os
 import shutil
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from blumfeld.env.disk import RealDisk
+from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.errors import IncompleteLog, NoRoomForCopy
@@ -334,3 +336,33 @@ def test_truncation_into_a_gap_changes_nothing_without_room_for_a_stray_log(two_
     with pytest.raises(NoRoomForCopy):
         log.truncate_to(10)
     assert log.segments == segments
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_first_record_survives_a_power_failure(clock, seed):
+    harness = LogManagerHarness(FaultyDisk(seed, clock=clock), clock, "/a")
+    log = harness.manager.create("t", 0, ID_A)
+    fill(log, clock=clock)
+    log.flush()
+    assert extent.record(log, create=True)
+    harness.release()
+    harness.disk.crash()
+    assert extent.decode(harness.disk.read_file(f"{log.directory}/{extent.FILE_NAME}")) == Extent(0, 0, 0, ())
+
+
+def test_first_record_avoids_the_cost_of_an_atomic_write(jbod, clock, monkeypatch):
+    log, atomic_write = jbod.manager.create("t", 0, ID_A), Mock()
+    fill(log, clock=clock)
+    log.flush()
+    monkeypatch.setattr(FaultyDisk, "write_file_atomically", atomic_write)
+    assert extent.record(log, create=True)
+    atomic_write.assert_not_called()
+
+
+@pytest.mark.parametrize(("end_offset", "is_due"), [(12, False), (10, False), (7, True), (1, True)])
+def test_roll_waits_for_the_record_only_after_a_truncation_into_sealed_segments(jbod, end_offset, is_due):
+    log = four_segments(jbod)
+    log.flush()
+    assert log.extent.sealed_to == 9
+    log.truncate_to(end_offset)
+    assert extent.is_due_before_roll(log) == is_due
