@@ -46,10 +46,11 @@ LONGS = {"type": "map", "values": "long"}
 COLORS = [{"type": "enum", "name": name, "symbols": ["red"]} for name in ("Paint", "Light")]
 MILLIS = logical("long", "timestamp-millis")
 RAW_IN_A_MAP = f'{{"map": {{"raw": {2**62}}}}}'
+MORE_SEEDS = [range(max(first, 150), first + 500) for first in range(0, 10_000, 500)]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seeds", [range(150), pytest.param(range(150, 10_000), marks=pytest.mark.full)], ids=str)
+@pytest.mark.parametrize("seeds", [range(150), *(pytest.param(s, marks=pytest.mark.full) for s in MORE_SEEDS)], ids=str)
 async def test_generated_values_survive_a_copy_through_json(seeds):
     for seed in seeds:
         generator = Generator(seed)
