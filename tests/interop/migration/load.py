@@ -33,8 +33,6 @@ TOPICS = {"exact": 2, "source": 2}
 TARGET = "target"
 ALL = {**TOPICS, TARGET: 2}
 LONG_TRANSACTION = "lasting"
-NO_EXPIRY_MS = 24 * 60 * 60 * 1000
-"""The timeout of the long transaction, which must stay open however long the migration takes."""
 TIMEOUT_S = 300.0
 PRODUCE_INTERVAL_S = 0.5
 POLL_INTERVAL_S = 0.1
@@ -80,7 +78,7 @@ class Clients:
             {
                 "bootstrap.servers": servers,
                 "transactional.id": LONG_TRANSACTION,
-                "transaction.timeout.ms": NO_EXPIRY_MS,
+                "transaction.timeout.ms": 900_000,
                 **SINGLE_IN_FLIGHT,
                 **FAST_RECONNECT,
             }

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.interop.migration.guide import Guide
-from tests.interop.migration.load import NO_EXPIRY_MS, Clients
+from tests.interop.migration.load import Clients
 
 pytestmark = [pytest.mark.java, pytest.mark.full]
 
@@ -24,7 +24,6 @@ def settings(replicas: int) -> dict[str, str]:
         **{f"{name}min.isr": in_sync for name in ("transaction.state.log.", "share.coordinator.state.topic.")},
         "min.insync.replicas": in_sync,
         "default.replication.factor": str(replicas),
-        "transaction.max.timeout.ms": str(NO_EXPIRY_MS),
         "broker.session.timeout.ms": "30000",  # no broker is killed, and the machine may be busy
     }
 
