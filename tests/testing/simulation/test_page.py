@@ -16,20 +16,24 @@ import pytest
 from tests.testing.examples import examples
 
 PAGE = Path(__file__).parents[3] / "docs" / "guides" / "simulation.md"
-CPU_S = 30.0
+STARTUP_CALLS = 3_000_000
+CALLS_PER_ORDER = 45_000
+"""The limit on function calls for one order, which takes one simulated second."""
 PATIENCE_S = 900.0
 """The wall-clock timeout, with headroom for a loaded machine."""
 
 _TWICE = """
-import sys, time
+import cProfile
 from blumfeld.testing.simulation import Universe
 close = Universe.close
 def tell(universe):
-    print(universe.fingerprint, time.process_time())
+    print(universe.fingerprint)
     close(universe)
 Universe.close = tell
 import test_example
-test_example.test_every_order_is_served()
+with cProfile.Profile() as profile:
+    test_example.test_every_order_is_served()
+print(sum(entry.callcount for entry in profile.getstats()))
 """
 
 
@@ -47,16 +51,16 @@ def _begin(tmp_path: Path, *command: str) -> subprocess.Popen[str]:
 @pytest.mark.slow
 @pytest.mark.timeout(PATIENCE_S)
 @pytest.mark.parametrize("orders", [60, pytest.param(600, marks=pytest.mark.full)])
-def test_simulated_minutes_take_seconds_and_are_deterministic(orders: int, tmp_path: Path) -> None:
+def test_simulated_minutes_are_cheap_and_deterministic(orders: int, tmp_path: Path) -> None:
     whole = examples(PAGE)[0]
     assert whole.count("range(600)") == 2
     (tmp_path / "test_example.py").write_text(whole.replace("range(600)", f"range({orders})"))
     runs = [_begin(tmp_path, "-c", _TWICE) for _ in range(2)]
     outputs = [run.communicate()[0] for run in runs]
     assert [run.returncode for run in runs] == [0, 0], outputs
-    (first, first_s), (second, second_s) = (output.splitlines()[-1].split() for output in outputs)
+    (first, calls), (second, _) = (output.splitlines()[-2:] for output in outputs)
     assert first == second
-    assert min(float(first_s), float(second_s)) < CPU_S * max(orders, 200) / 600
+    assert int(calls) < STARTUP_CALLS + CALLS_PER_ORDER * orders
 
 
 @pytest.mark.slow
