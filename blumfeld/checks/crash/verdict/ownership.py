@@ -57,6 +57,7 @@ MIN_UNMISTAKABLE_LENGTH: Final = 8
 """The length from which an ID is unlikely to be a piece of another word, a number or a UUID."""
 _MSGPACK_STRING: Final = 0xA0
 _HEX_DIGITS: Final = re.compile(rb"[0-9a-f]+")
+_HEX_TOKEN: Final = re.compile(rb"[0-9a-f-]{%d}" % MIN_UNMISTAKABLE_LENGTH)
 _ANYWHERE: Final = ""
 _INDEX: Final = re.compile(r"\.\d+(?=\.|$)")
 _COUNTER: Final = re.compile(r"(?<!ac)count|processed|handled|offset|total|size", re.IGNORECASE)
@@ -329,14 +330,19 @@ def _find_embedded(ids: Sequence[bytes], data: bytes) -> _Embedded:
         if sized := [text for text in texts if start and _is_length(data[start - 1], len(text))]:
             found.add(max(sized, key=len))
             misread.add(longest)
-        elif len(longest) >= MIN_UNMISTAKABLE_LENGTH or not _may_be_fragment(longest):
+        elif len(longest) >= MIN_UNMISTAKABLE_LENGTH or not _may_be_fragment(longest, lower, start):
             found.add(longest)
     return _Embedded(frozenset(map(bytes.decode, found)), frozenset(map(bytes.decode, misread - found)))
 
 
-def _may_be_fragment(text: bytes) -> bool:
-    """Return whether an ID could be a piece of a word, a number or a UUID."""
-    return text.isalpha() or number(text.decode()) is not None or _HEX_DIGITS.fullmatch(text) is not None
+def _may_be_fragment(text: bytes, data: bytes, start: int) -> bool:
+    """Return whether the ID at `start` could be a piece of a word, a number or a UUID."""
+    if text.isalpha() or number(text.decode()) is not None:
+        return True
+    is_hex = _HEX_DIGITS.fullmatch(text) is not None
+    # Every token that fits into this window includes the ID's first byte.
+    window = data[max(start - MIN_UNMISTAKABLE_LENGTH + 1, 0) : start + MIN_UNMISTAKABLE_LENGTH]
+    return is_hex and _HEX_TOKEN.search(window) is not None
 
 
 def _is_length(byte: int, length: int) -> bool:

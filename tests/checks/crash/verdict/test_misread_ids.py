@@ -53,6 +53,13 @@ def test_a_repeat_of_a_longer_id_between_constant_bytes_hides_no_loss(ids):
     assert service.failures(*LOSS_AND_REDELIVERY) == {"lost"}
 
 
+@pytest.mark.parametrize("ids", ["A{:02}", "F1{:02}", "X{:02}"])
+def test_a_short_id_after_a_timestamp_hides_no_loss(ids):
+    orders = [order | {"id": ids.format(n)} for n, order in enumerate(ORDERS, 1)]
+    service = Twin(FORMATS["struct"], "value without a key", lambda twin: int(twin.now_s * 1000), orders=orders)
+    assert service.failures(*LOSS_AND_REDELIVERY) == {"lost"}
+
+
 def test_a_trace_id_that_spells_a_short_id_hides_no_loss():
     orders = [order | {"id": f"A{n:02}"} for n, order in enumerate(ORDERS, 1)]
 
