@@ -30,8 +30,8 @@ An election follows the removal of the current leader, for example.
 """
 FETCH_TIMEOUT_MS = 2000
 """The default of controller.quorum.fetch.timeout.ms. A running voter fetches several times in that period."""
-OBSERVER_RETRIES = 25
-"""The number of retries while an observer finds a new leader. They last longer than two fetch timeouts."""
+OBSERVER_WAIT_S = 5.0
+"""How long an observer may take to find a new leader. This exceeds two fetch timeouts."""
 
 
 def _parse_voter(context: click.Context, parameter: click.Parameter, text: str | None) -> tuple[int, str, int] | None:
@@ -162,24 +162,49 @@ def _observers(
     return [observer for observer in description.topics[0].partitions[0].observers if observer.replica_id == node_id]
 
 
+def _has_fetched(description: DescribeQuorumResponse, node_id: int, within_s: float) -> bool:
+    """Return whether an observer has fetched recently. The leader lists its current time as its own last fetch."""
+    quorum = description.topics[0].partitions[0]
+    now_ms = max(replica.last_fetch_timestamp for replica in (*quorum.current_voters, *quorum.observers))
+    since_ms = now_ms - within_s * 1000
+    return any(observer.last_fetch_timestamp >= since_ms for observer in _observers(description, node_id))
+
+
+async def _wait_for_fetch(
+    cluster: ClusterClient, description: DescribeQuorumResponse, node_id: int
+) -> DescribeQuorumResponse:
+    """Return the quorum once the node has fetched during this call, or has become a voter.
+
+    Only a new fetch proves the node's directory ID, because the leader lists a lost directory for minutes. A new leader
+    lists no observer before its first fetch.
+    """
+    was_listed = bool(_observers(description, node_id))
+    limit_s = max(OBSERVER_WAIT_S, cluster.timeout_s) if was_listed else OBSERVER_WAIT_S
+    waited_s = 0.0
+    while node_id not in _voters(description) and not _has_fetched(description, node_id, waited_s):
+        if waited_s >= limit_s:
+            problem = "has stopped fetching from" if was_listed else "is not an observer of"
+            raise click.ClickException(
+                f"Node {node_id} {problem} the quorum. Start it first, with "
+                "controller.quorum.bootstrap.servers set to a current voter."
+            )
+        await asyncio.sleep(RETRY_BACKOFF_S)
+        waited_s += RETRY_BACKOFF_S
+        description = await describe_quorum(cluster)
+    return description
+
+
 async def _add(cluster: ClusterClient, description: DescribeQuorumResponse, node_id: int, host: str, port: int) -> None:
     from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterRequest
 
-    # A new leader lists an observer only after that observer's first fetch.
-    for _ in range(OBSERVER_RETRIES):
-        if _observers(description, node_id) or node_id in _voters(description):
-            break
-        await asyncio.sleep(RETRY_BACKOFF_S)
-        description = await describe_quorum(cluster)
+    if node_id not in _voters(description):
+        description = await _wait_for_fetch(cluster, description, node_id)
+        if node_id in _voters(description):  # It has joined automatically.
+            return
     observers = _observers(description, node_id)
-    if not observers and node_id in _voters(description):
-        raise click.ClickException(
-            f"Node {node_id} is already a voter. To add it with another address, first remove it with --remove."
-        )
     if not observers:
         raise click.ClickException(
-            f"Node {node_id} is not an observer of the quorum. Start it first, with "
-            "controller.quorum.bootstrap.servers set to a current voter."
+            f"Node {node_id} is already a voter. To add it with another address, first remove it with --remove."
         )
     observer = max(observers, key=lambda observer: observer.last_fetch_timestamp)
     name = next((end.name for node in description.nodes for end in node.listeners), "CONTROLLER")

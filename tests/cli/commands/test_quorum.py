@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any
 
 import click
@@ -103,3 +104,66 @@ async def test_an_unconfirmed_removal_names_the_voter_that_must_return(fetched_m
     with pytest.raises(click.ClickException, match=r"need 2 of the remaining voters \(1, 3\)") as raised:
         await cluster.change(2, joins=False)
     assert ("Voter 3 was not fetching" in raised.value.message) == is_named
+
+
+LOST, NEW = b"L" * 16, b"N" * 16
+
+
+class ReplacedDisk(FakeQuorum):
+    """A quorum that lists the lost directory of node 9. The new directory fetches from `starts_ms` on."""
+
+    def __init__(self, monkeypatch, starts_ms, silent_ms=1, is_clock_frozen=False, joins_itself=False):
+        super().__init__([1, 2], [ErrorCode.NONE], timeout_s=10)
+        self.starts_ms, self.silent_ms = starts_ms, silent_ms
+        self.is_clock_frozen, self.joins_itself = is_clock_frozen, joins_itself
+        self.elapsed_ms, self.added = 0, []
+        monkeypatch.setattr(quorum, "asyncio", SimpleNamespace(sleep=self.sleep))
+        self.update()
+
+    async def sleep(self, seconds):
+        self.elapsed_ms += round(seconds * 1000)
+        self.update()
+
+    def update(self):
+        partition = self.found.topics[0].partitions[0]
+        now_ms = 1_000_000 + (0 if self.is_clock_frozen else self.elapsed_ms)
+
+        def replica(node, directory, age_ms):
+            return partition.ReplicaState(
+                replica_id=node, replica_directory_id=directory, log_end_offset=1, last_fetch_timestamp=now_ms - age_ms
+            )
+
+        partition.current_voters = [replica(1, bytes(16), 0), replica(2, bytes(16), 400)]
+        partition.observers = [replica(9, LOST, self.silent_ms + self.elapsed_ms)]
+        if self.elapsed_ms >= self.starts_ms:
+            replicas = partition.current_voters if self.joins_itself else partition.observers
+            replicas.append(replica(9, NEW, (self.elapsed_ms - self.starts_ms) % 500))
+
+    async def controller(self, request, what):
+        return self.found
+
+    async def any_broker(self, request):
+        self.added.append(request.voter_directory_id)
+        return await super().any_broker(request)
+
+
+@pytest.mark.parametrize("starts_ms", [0, 100, 2_500, 9_900])
+@pytest.mark.parametrize("silent_ms", [1, 1_000, 60_000])
+@pytest.mark.parametrize("is_clock_frozen", [False, True])
+async def test_the_directory_that_fetches_becomes_the_voter(monkeypatch, starts_ms, silent_ms, is_clock_frozen):
+    cluster = ReplacedDisk(monkeypatch, starts_ms, silent_ms, is_clock_frozen)
+    await cluster.change(9, joins=True)
+    assert cluster.added == [NEW]
+
+
+async def test_an_observer_that_has_stopped_is_not_added(monkeypatch):
+    cluster = ReplacedDisk(monkeypatch, starts_ms=11_000)
+    with pytest.raises(click.ClickException, match="Node 9 has stopped fetching"):
+        await cluster.change(9, joins=True)
+    assert cluster.added == []
+
+
+async def test_an_observer_may_join_automatically_during_the_wait(monkeypatch):
+    cluster = ReplacedDisk(monkeypatch, starts_ms=1_000, joins_itself=True)
+    await cluster.change(9, joins=True)
+    assert cluster.added == []
