@@ -9,7 +9,7 @@ from blumfeld import kernel as kernel  # installs the import hook for the compil
 if TYPE_CHECKING:
     from blumfeld import testing as testing
 
-__version__ = "0.14.0"
+__version__ = "0.15.0"
 
 
 def __getattr__(name: str) -> Any:
