@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import atexit
 import gc
+import subprocess
 import sys
 import weakref
 
@@ -11,6 +11,7 @@ import click
 import pytest
 
 from blumfeld.__main__ import main
+from blumfeld.cli.common import collector
 from blumfeld.cli.common.collector import GEN0_THRESHOLD, collecting_rarely
 from blumfeld.cli.main import LazyGroup
 
@@ -24,7 +25,6 @@ def usual_collector():
     yield gc.get_threshold()  # some versions of Python ignore the third number
     gc.set_threshold(*thresholds)
     (gc.enable if was_enabled else gc.disable)()
-    atexit.unregister(gc.freeze)
 
 
 @pytest.fixture
@@ -74,3 +74,34 @@ def test_a_command_that_runs_on_frees_its_reference_cycles():
             if first() is None:
                 break
         assert first() is None
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("alter_sys", [False, True])
+def test_a_program_that_runs_a_command_still_flushes_its_open_files_at_exit(tmp_path, alter_sys):
+    (tmp_path / "program.py").write_text(
+        "import runpy\n"
+        "report = open('report', 'w')\n"
+        "report.write('started')\n"
+        f"def run(): runpy.run_module('blumfeld', run_name='__main__', alter_sys={alter_sys})\n"
+        "run()\n"
+    )
+    subprocess.run([sys.executable, "program.py", "--version"], cwd=tmp_path, check=True, capture_output=True)
+    assert (tmp_path / "report").read_text() == "started"
+
+
+@pytest.mark.parametrize(
+    ("program", "is_frozen"),
+    [
+        ("bin/blumfeld", True),
+        ("lib/blumfeld/__main__.py", True),
+        ("blumfeld/deploy.py", False),
+        ("app/__main__.py", False),
+    ],
+)
+def test_only_the_process_of_the_command_skips_the_collection_at_exit(monkeypatch, program, is_frozen):
+    calls = []
+    monkeypatch.setattr(sys.modules["__main__"], "__file__", program, raising=False)
+    monkeypatch.setattr(gc, "freeze", lambda: calls.append("freeze"))
+    collector._freeze_own_process()
+    assert bool(calls) == is_frozen
