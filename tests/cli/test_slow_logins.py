@@ -6,6 +6,7 @@ from contextlib import suppress
 import pytest
 from click.testing import CliRunner
 
+from blumfeld.broker.network.sasl_listener import AUTHENTICATION_TIMEOUT_S
 from blumfeld.cli.doctor import diagnosis
 from blumfeld.cli.doctor.diagnosis import Diagnosis
 from blumfeld.cli.main import cli
@@ -156,6 +157,23 @@ def test_doctor_does_not_blame_the_credentials_for_a_timeout(broker, login_timeo
     assert finding.found.startswith("does not complete the login in time")
     assert "--timeout" in finding.cure
     assert "credentials" not in finding.cure
+
+
+@pytest.mark.parametrize(
+    "step", ["blumfeld.cli.doctor.diagnosis._sasl_mechanisms", "blumfeld.rpc.sasl_client.authenticate"]
+)
+@pytest.mark.parametrize(("closed_after_s", "is_slow"), [(2, False), (AUTHENTICATION_TIMEOUT_S, True)])
+def test_doctor_recognizes_the_login_timeout_of_the_broker(broker, monkeypatch, step, closed_after_s, is_slow):
+    async def lose_connection(*arguments):
+        await asyncio.sleep(closed_after_s)
+        raise Closed("the connection was lost")
+
+    monkeypatch.setattr(step, lose_connection)
+    monkeypatch.setattr(diagnosis, "_unverified_tls_context", lambda: None)  # the simulated listener has no TLS
+    findings = []
+    broker.serve(Diagnosis(broker.env, ACCESS, 60.0, findings.append).run([(HOST, PORT)]))
+    assert findings[-1].status == "problem"
+    assert ("if the link is slow" in findings[-1].cure) == is_slow
 
 
 SLOW_TLS = Unreachable("no answer")

@@ -60,11 +60,14 @@ class QuorumState:
     def problem_of(self, node: int, brokers: Container[int], options: str) -> Problem:
         """Explain why a voter does not follow. `brokers` has the IDs of the registered brokers, including dead ones."""
         voter, remove = self.voters[node], f"`blumfeld quorum --remove {node} {options}`"
+        start = f"start node {node} with its earlier settings, or check its output if it is running"
         if self._has_new_disk(voter):
+            replace = f"run {remove}, and then `blumfeld quorum --add {node}@{self._address_of(node)} {options}`"
+            fetches_ms = (observer.last_fetch_timestamp for observer in self._observers if observer.replica_id == node)
             return Problem(
                 CHECK,
                 f"node {node} has a new disk, so it is only an observer, and the quorum still counts its lost voter",
-                f"run {remove}, and then `blumfeld quorum --add {node}@{self._address_of(node)} {options}`",
+                replace if any(map(self._is_recent, fetches_ms)) else f"{start}; after that, {replace}",
             )
         if self._is_recent(voter.last_fetch_timestamp):
             return Problem(
@@ -73,7 +76,6 @@ class QuorumState:
                 f"wait while node {node} catches up; if it does not, check that node's output for the cause",
             )
         found = f"voter {node} does not follow the active controller"
-        start = f"start node {node} with its earlier settings, or check its output if it is running"
         if voter.replica_directory_id == ZERO_UUID:
             remove += ", which needs a dynamic quorum (kraft.version 1)"
         fix = f"{start}; if the node is permanently gone, run: {remove}"

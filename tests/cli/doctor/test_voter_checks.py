@@ -82,6 +82,13 @@ def test_only_a_silent_voter_that_may_have_been_decommissioned_is_a_warning(
     assert problem.caveat == ("warning" if may_be_decommissioned and brokers == {1} else "")
 
 
+@pytest.mark.parametrize(("fetched_ms", "first_step"), [(RECENT, "run `blumfeld quorum"), (OLD, "start node 2")])
+def test_the_fix_for_a_new_disk_first_starts_a_stopped_node(fetched_ms, first_step):
+    observers = [replica(2, fetched_ms), replica(3, NOW_MS)]
+    problem = state_with(replica(2, OLDER), observers).problem_of(2, {9}, "-b SERVER")
+    assert problem.fix.startswith(first_step)
+
+
 @pytest.mark.parametrize(("directory", "is_static"), [(ZERO_UUID, True), (b"D" * 16, False)])
 def test_the_fix_says_that_a_static_quorum_cannot_remove_a_voter(directory, is_static):
     problem = state_with(replica(2, OLD, directory=directory)).problem_of(2, {9}, "-b SERVER")
