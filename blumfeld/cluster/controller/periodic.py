@@ -10,9 +10,9 @@ Invariants:
 - There is no timer per broker or partition.
 - A pause of the controller's process does not expire broker sessions: if `due_tasks` is called late, it extends every
   session by the delay.
-- No task runs during a large decision. A session that ends meanwhile lasts a quarter of a session timeout beyond the
-  decision, because the broker's heartbeat may be waiting behind another request on its connection.
-- No large request starts while a session is that close to its end. A dead broker is therefore fenced between two.
+- No task runs during a large decision. A session that ends meanwhile lasts a quarter of a session timeout (at most 3 s)
+  beyond the decision, because the broker's heartbeat may be waiting behind another request on its connection.
+- The next large request waits for each session that ends by then. A dead broker is therefore fenced between two.
 """
 
 from __future__ import annotations
@@ -52,6 +52,8 @@ It lets the controller read the heartbeats that arrived during the pause.
 """
 LAST_CHANCE_SHARE: Final = 0.25
 """The share of the session timeout that every broker has left after a large decision."""
+MAX_LAST_CHANCE_S: Final = 3.0
+"""The limit of that time. Requests can wait for as long, and must not time out because sessions are long."""
 
 
 def write_no_op(state: ControllerState) -> Decision[bool]:
@@ -78,6 +80,8 @@ class PeriodicTasks:
         self._expansion = Expansion()
         self._reserved_until = IMMEDIATELY
         """The time until which unfinished tasks take precedence over the next large decision."""
+        self._last_chance_until = IMMEDIATELY
+        """The latest deadline that the previous large decision can have given to a session."""
 
     def update_settings(self, settings: ControllerSettings) -> None:
         self._settings = settings
@@ -88,18 +92,19 @@ class PeriodicTasks:
 
     @property
     def _last_chance_s(self) -> float:
-        return self._settings.session_timeout_s * LAST_CHANCE_SHARE
+        return min(self._settings.session_timeout_s * LAST_CHANCE_SHARE, MAX_LAST_CHANCE_S)
 
     def on_large_decision(self, began: float, now: float) -> None:
         """Record the end of a large decision. The tasks that it has delayed get as much time as it took."""
         duration_s = now - began
-        self._sessions.postpone_expiry(duration_s, until=now + self._last_chance_s)
+        self._last_chance_until = now + self._last_chance_s
+        self._sessions.postpone_expiry(duration_s, until=self._last_chance_until)
         self._reserved_until = now + duration_s
 
     def allows_large_decision(self, image: MetadataImage, now: float) -> bool:
         """Return whether a large decision may start. If not, ask again after the next heartbeat or task."""
         session = self._sessions.next_deadline()
-        if session is not None and session <= now + self._last_chance_s:
+        if session is not None and session <= max(now, self._last_chance_until):
             return False
         deadline = self.next_deadline(image)
         has_work = self._needs_reconciliation(image) or (deadline is not None and deadline <= now)

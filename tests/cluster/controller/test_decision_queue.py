@@ -30,8 +30,8 @@ LAST_CHANCE_S = SESSION_S / 4
 class Stepped(Harness):
     """A controller with brokers 1 and 2, whose thread and timer run only when the test says so."""
 
-    def __init__(self):
-        super().__init__(metadata_max_idle_interval_ms="0")
+    def __init__(self, session_s):
+        super().__init__(metadata_max_idle_interval_ms="0", broker_session_timeout_ms=str(session_s * 1000))
         self.work = []
         self.controller._thread = ThreadPool(self, "controller")
 
@@ -85,8 +85,13 @@ class Stepped(Harness):
 
 
 @pytest.fixture
-async def harness():
-    harness = Stepped().active()
+def session_s():
+    return SESSION_S
+
+
+@pytest.fixture
+async def harness(session_s):
+    harness = Stepped(session_s).active()
     await harness.with_broker(1)
     await harness.with_broker(2, port=9002)
     harness.quorum.at_once = True
@@ -212,6 +217,33 @@ async def test_broker_without_a_heartbeat_is_judged_between_two_large_requests(h
     await harness.finish_thread()
     assert harness.topics == ["a", "b"]
     assert not harness.is_fenced(1)
+
+
+async def test_single_large_request_does_not_wait_for_a_silent_broker(harness):
+    harness.pass_time(SESSION_S - 1)
+    harness.create_large("a")
+    assert harness.work
+
+
+async def test_large_request_waits_for_the_fencing_of_a_broker_whose_session_has_ended(harness):
+    harness.pass_time(SESSION_S - 0.01)
+    harness.beat(1)
+    harness.clock.advance(0.02)
+    harness.create_large("a")
+    assert not harness.work
+    harness.pass_time(0)
+    assert harness.is_fenced(2)
+    assert harness.work
+
+
+@pytest.mark.parametrize("session_s", [300])
+@pytest.mark.parametrize(("left_s", "waits"), [(2.9, True), (3.1, False)])
+async def test_long_session_timeout_delays_a_request_by_three_seconds_at_most(harness, session_s, left_s, waits):
+    harness.pass_time(session_s - left_s)
+    harness.create_large("a")
+    harness.create_large("b")
+    await harness.finish_thread()
+    assert (not harness.work) == waits
 
 
 async def test_short_decision_does_not_extend_a_session(harness):
