@@ -1,4 +1,4 @@
-"""A service with binary output. The forms `count` and `fix` keep counts in memory, and the others are correct."""
+"""A service with binary output. The forms `count` and `fix` keep totals in memory, and the others are correct."""
 
 import gzip
 import json
@@ -20,7 +20,7 @@ def output(form, message, counts):
         counts[message.key()] += 1
         return struct.pack(">q", counts[message.key()]), {}
     if form == "fix":
-        counts[message.key()] += 1
+        counts[message.key()] += round(100 * float(json.loads(message.value())["total"]))
         body = b"8=FIX.4.4\x0152=%f\x0111=%s\x0114=%d\x01" % (time.time(), order, counts[message.key()])
         return body + b"10=%03d\x01" % (sum(body) % 256), {}
     if form == "attempts":

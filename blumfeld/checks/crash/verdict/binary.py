@@ -11,17 +11,14 @@ which `values.py` has for text too, and any other change gets a note:
 
 These changes are no evidence, because they would pass as text:
 
-- `_find_mask`: The bytes vary between the clean runs, or `byte_mask.py` cannot tell them from such bytes. Example: a
-  UUID.
+- `_find_mask`: The bytes differ between the clean runs, or lie between or near such bytes. Example: a UUID.
 - `_unless_clock`: No later run has the clean bytes. Example: the clean runs shared a minute, which has since ended.
 - `_counts_starts`: A byte rises to a new value at each restart. Example: an epoch.
 - `_is_serial`: A byte numbers the records.
 - `may_count`: A byte rises from about zero, but not in the restart run. Example: the seconds that a write took.
 - `is_equivalent`: The bytes are in another order, as the entries of a map can be, or a double is rounded differently.
 
-The mask does not excuse a changed word if as many bytes as before are not printable (`_is_masked`). Such
-words are judged as in any text, where each varying word has its own mask. Example: in a FIX message, the total lies
-between a time and a checksum.
+`masked_totals.py` finds a total that a restart resets even if the mask hides it.
 
 Invariant: a changed binary part is a finding or a note, and is never listed as not checked.
 """
@@ -38,12 +35,12 @@ from functools import cache, cached_property
 from itertools import pairwise
 from typing import Final
 
-from blumfeld.checks.crash.verdict.byte_mask import MASK_MARGIN, ByteMask, common_length
-from blumfeld.checks.crash.verdict.content import Content, is_inside, place_name, unprintable_runs
+from blumfeld.checks.crash.verdict.content import Content, is_inside, place_name
 from blumfeld.checks.crash.verdict.dead_letters import DeadLetters
 from blumfeld.checks.crash.verdict.expectation import Cell, Cells, Difference, Stream
 from blumfeld.checks.crash.verdict.fields import MIN_ROW_NUMBERS, is_selected
 from blumfeld.checks.crash.verdict.history import TOLERANCE
+from blumfeld.checks.crash.verdict.masked_totals import MaskedTotals
 from blumfeld.checks.crash.verdict.misread_ids import reassign
 from blumfeld.checks.crash.verdict.outcome import KINDS, Evidence, Experiment, Outcome
 from blumfeld.checks.crash.verdict.ownership import MIN_EMBEDDED_LENGTH
@@ -52,6 +49,8 @@ from blumfeld.checks.crash.verdict.values import FORGOTTEN, RECURS, Change
 
 MAX_SHOWN_BYTES: Final = 8
 MAX_INFLATED_BYTES: Final = 64 << 10
+MASK_MARGIN: Final = 3
+"""The number of bytes on each side of varying ones that may be the higher digits of the same number."""
 _GZIP_OR_ZLIB: Final = zlib.MAX_WBITS | 32
 _DOUBLES: Final = struct.Struct(">d"), struct.Struct("<d")
 _MAX_AMOUNT: Final = 1e12
@@ -59,6 +58,25 @@ _ZIGZAG_ONE: Final = 2
 """The number 1 as Avro writes it."""
 _TAGGED_BYTE_SIZE: Final = 2
 """The size of a small number that Protobuf omits while it is 0."""
+
+
+@dataclass(frozen=True)
+class _Mask:
+    """The numbers of bytes at the start and at the end of a varying part that are equal in all clean runs."""
+
+    head: int
+    tail: int
+
+    def apply(self, data: bytes, margin: int) -> bytes:
+        """Replace the other bytes and a margin with zeros."""
+        head, tail = max(self.head - margin, 0), max(self.tail - margin, 0)
+        hidden = max(len(data) - head - tail, 0)
+        return data[:head] + bytes(hidden) + data[head + hidden :]
+
+    def covers(self, clean: bytes, actual: bytes) -> bool:
+        """Return whether only the varying bytes differ, or the zeros into which their number can grow."""
+        head, tail = clean[: self.head], clean[max(len(clean) - self.tail, 0) :]
+        return actual.startswith(head.rstrip(b"\0")) and actual.endswith(tail.lstrip(b"\0"))
 
 
 @dataclass(frozen=True)
@@ -73,13 +91,13 @@ class _Edit:
     @cached_property
     def start(self) -> int:
         """The position of the first byte that differs."""
-        return common_length(self.clean, self.actual)
+        return _common_length(self.clean, self.actual)
 
     @cached_property
     def replaced(self) -> tuple[bytes, bytes]:
         """The clean and the actual bytes without their common start and end."""
         old, new = self.clean[self.start :], self.actual[self.start :]
-        tail = common_length(old[::-1], new[::-1])
+        tail = _common_length(old[::-1], new[::-1])
         return old[: len(old) - tail], new[: len(new) - tail]
 
     @property
@@ -163,15 +181,10 @@ class BinaryJudge:
         return self._unless_clock(outcome, cell.stream, parts)
 
     def _is_masked(self, change: Change, part: str) -> bool:
-        """Return whether varying bytes may have changed the words, by turning into text or into a separator."""
-        clean, actual = _bytes(change.clean, part), _bytes(change.actual, part)
-        is_split = len(clean) == len(actual) and change.clean.fields.keys() != change.actual.fields.keys()
-        if _count_unprintable(clean) == _count_unprintable(actual) and not is_split:
-            return False
         if self._may_be_misread(change.cell, part):
             return True
         mask = self._mask(change.cell.stream, part)
-        return mask is not None and mask.covers(clean, actual)
+        return mask is not None and mask.covers(_bytes(change.clean, part), _bytes(change.actual, part))
 
     def is_misread(self, difference: Difference) -> bool:
         """Return whether a cell has enough effects, and varying bytes make an absent one read as a repeated one."""
@@ -212,13 +225,26 @@ class BinaryJudge:
                 yield Outcome("explained", reason, place)
             if self._mask(stream, part) is None:
                 return
-        for edit in self._edits(self._cells, stream, part):
-            yield self._judge_edit(edit, part)
+        outcomes = [self._judge_edit(edit, part) for edit in self._edits(self._cells, stream, part)]
+        yield from outcomes
+        if part in fields.varying_parts and not any(outcome.result in KINDS for outcome in outcomes):
+            yield from self._judge_masked(stream, part)
+
+    def _judge_masked(self, stream: Stream, part: str) -> list[Outcome]:
+        if self._has_set_aside or not self._record.has_new_process:
+            return []
+        totals = MaskedTotals(self._evidence, self._record, stream, lambda effect: _bytes(effect, part))
+        return [bytes_note(stream[0], needs)] if (needs := totals.needs()) else totals.outcomes(part)
+
+    @property
+    def _has_set_aside(self) -> bool:
+        """Whether an odd record, a dead letter or a retry topic may have changed the results."""
+        letters = self._letters
+        return bool(self._record.excused or letters.certain or letters.retried or letters.anonymous.total())
 
     def _judge_edit(self, edit: _Edit, part: str) -> Outcome:
-        cell, record, letters = edit.cell, self._record, self._letters
-        is_set_aside = record.excused or letters.certain or letters.retried or letters.anonymous.total()
-        if is_set_aside or not self._is_data(edit, part):
+        cell, record = edit.cell, self._record
+        if self._has_set_aside or not self._is_data(edit, part):
             return bytes_note(cell.place)
         if record.has_new_process and self._evidence.restart is None:
             return bytes_note(cell.place, "restart")
@@ -291,19 +317,16 @@ class BinaryJudge:
         def read(effect: Content) -> bytes:
             return mask.apply(_bytes(effect, part), margin) if mask else _bytes(effect, part)
 
-        def is_aligned(old: Content, new: Content) -> bool:
-            return mask is None or not mask.has_other_words(_bytes(old, part), _bytes(new, part))
-
         for cell, clean in self._clean_cells.items():
             if cell.stream == stream and len(actual := cells.get(cell, [])) >= len(clean):
                 pairs = zip(_surplus(clean, actual, read)[::-1], _surplus(actual, clean, read)[::-1], strict=False)
-                edits += (_Edit(cell, new, read(old), read(new)) for old, new in pairs if is_aligned(old, new))
+                edits += (_Edit(cell, new, read(old), read(new)) for old, new in pairs)
         if mask is None:
             return edits
         # Another length shifts the mask, and digits may belong to a row number that the text has masked.
         return [e for e in edits if len(e.clean) == len(e.actual) and not e.replaced[0].isdigit()]
 
-    def _find_mask(self, stream: Stream, part: str) -> ByteMask | None:
+    def _find_mask(self, stream: Stream, part: str) -> _Mask | None:
         """Return the mask of a part, or None if its bytes are equal in all clean runs."""
         fields = self._expectation.fields.get(stream)
         if fields is None or part not in fields.varying_parts:
@@ -311,7 +334,9 @@ class BinaryJudge:
         first, *others = (self._expectation.cells(run.effects) for run in self._expectation.runs)
         cells = ((first[cell], other.get(cell, ())) for other in others for cell in first if cell.stream == stream)
         pairs = [(_bytes(a, part), _bytes(b, part)) for effects in cells for a, b in zip(*effects, strict=False)]
-        return ByteMask.of(pairs)
+        heads = [_common_length(a, b) for a, b in pairs if a != b]
+        tails = [_common_length(a[::-1], b[::-1]) for a, b in pairs if a != b]
+        return _Mask(min(heads), min(tails)) if heads else None
 
     def _cells_of(self, effects: Sequence[Content]) -> Cells:
         cells = self._expectation.cells(effects)
@@ -375,5 +400,5 @@ def _is_serial(edit: _Edit, clean: Sequence[bytes]) -> bool:
     return False
 
 
-def _count_unprintable(data: bytes) -> int:
-    return sum(map(len, unprintable_runs(data)))
+def _common_length(one: bytes, other: bytes) -> int:
+    return next((at for at, (a, b) in enumerate(zip(one, other, strict=False)) if a != b), min(len(one), len(other)))

@@ -29,7 +29,6 @@ _NUMBER: Final = re.compile(r"-?[0-9]{1,40}(\.[0-9]{1,40})?")
 _SEPARATORS: Final = re.compile(r"[\s|,;=()\x00-\x1f]+")
 _NOT_TEXT: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f\udc80-\udcff]")
 """The control characters apart from tabs and line ends, and the surrogates that stand for invalid UTF-8."""
-_PRINTABLE: Final = re.compile(r"[^\x00-\x1f\x7f\udc80-\udcff]+")
 
 
 class Reference(NamedTuple):
@@ -107,11 +106,6 @@ class Content:
 def is_inside(path: str, parts: Iterable[str]) -> bool:
     """Return whether a field is one of these parts, or lies inside one."""
     return any(f"{path}.".startswith(f"{part}.") for part in parts)
-
-
-def unprintable_runs(data: bytes) -> tuple[str, ...]:
-    """Return what lies before, between and after the runs of printable text."""
-    return tuple(_PRINTABLE.split(data.decode(errors="surrogateescape")))
 
 
 def is_topic(place: str) -> bool:

@@ -292,7 +292,7 @@ class Expectation:
         if not _have_same_cells(last):
             return False
         of_last, masked = self._fields(stream, last), self._fields(stream, runs).masked
-        agreeing = (path for path in masked - of_last.masked if not is_inside(path, of_last.noisy_parts))
+        agreeing = (path for path in masked - of_last.masked if not is_inside(path, of_last.varying_parts))
         return of_last.masked < masked and any(agreeing)
 
     def _is_notice(self, stream: Stream, runs: Sequence[Cells]) -> bool:

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
-from blumfeld.checks.crash.verdict.content import EMPTY, Content, is_inside, number, unprintable_runs
+from blumfeld.checks.crash.verdict.content import EMPTY, Content, is_inside, number
 from blumfeld.checks.crash.verdict.ownership import Owner
 
 DAY_S: Final = 86_400
@@ -40,7 +40,6 @@ class Fields:
         ignored: The fields that the user has left out.
         binary_parts: The keys, values and headers that are not always text.
         varying_parts: Those of them whose bytes vary without a fault. Their text can still be equal by chance.
-        noisy_parts: Those in which bytes vary that are not printable, unlike the words of a FIX message.
     """
 
     def __init__(
@@ -68,13 +67,11 @@ class Fields:
             if not is_selected(path, ignored):
                 self._classify(path, values, now_s)
         self.binary_parts = {part for effects in runs for effect in effects for part in effect.content.binary_parts}
-        self.varying_parts = {part for part in self.binary_parts if _varies(runs, part, bytes)}
-        self.noisy_parts = {part for part in self.varying_parts if _varies(runs, part, unprintable_runs)}
+        self.varying_parts = {part for part in self.binary_parts if _has_varying_bytes(runs, part)}
         self.unchecked = {path for path in self.unchecked if not is_inside(path, self.binary_parts)}
         # Random bytes break into other words each time, so the position of a word means nothing.
         is_binary = any("\ufffd" in effect.content.text for effects in runs for effect in effects)
-        has_varying_words = any(path.startswith("value") for path in self.masked)
-        self._is_opaque = is_binary and has_varying_words and not _is_framed_text(runs)
+        self._is_opaque = is_binary and any(path.startswith("value") for path in self.masked)
         if self._is_opaque:
             self.masked = {path for path in self.masked if not path.startswith("value")} | {"value"}
             self.unchecked &= self.masked
@@ -149,16 +146,9 @@ class Fields:
         return any(value.lower() in content.phrases for content in inputs)
 
 
-def _varies(runs: Sequence[Sequence[Effect]], part: str, read: Callable[[bytes], Hashable]) -> bool:
-    first, *others = (Counter((owner, read(c.undecoded.get(part, b""))) for c, owner in effects) for effects in runs)
+def _has_varying_bytes(runs: Sequence[Sequence[Effect]], part: str) -> bool:
+    first, *others = (Counter((owner, content.undecoded.get(part)) for content, owner in effects) for effects in runs)
     return any(other != first for other in others)
-
-
-def _is_framed_text(runs: Sequence[Sequence[Effect]]) -> bool:
-    """Return whether all values have the same bytes around their text, such as a prefix with a schema's ID."""
-    values = (content.undecoded.get("value", b"") for effects in runs for content, _ in effects)
-    frames = set(map(unprintable_runs, values))
-    return len(frames) == 1 and any(frames.pop())
 
 
 def _omitted_by_chance(runs: Sequence[Sequence[Effect]]) -> set[str]:

@@ -1,4 +1,4 @@
-"""A wrong value between two varying fields is found, and a harmless one in that place accuses no service."""
+"""A forgotten total between two varying fields is found, and a harmless value in that place accuses no service."""
 
 import struct
 import uuid
@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 import pytest
 
 from blumfeld.checks.crash.broker import record_content
-from blumfeld.checks.crash.verdict.byte_mask import MASK_MARGIN, ByteMask
+from blumfeld.checks.crash.verdict.number_slots import MAX_DEPTH, slots
 from blumfeld.client.producing import Message
 from tests.checks.crash.verdict.models import ALL, ModelRunner, cents, new_id
 from tests.checks.crash.verdict.twins import FORMATS, ORDERS, Twin, as_json
@@ -21,11 +21,18 @@ def fix(values):
     return f"{body}10={sum(body.encode()) % 256:03}\1".encode()
 
 
+def with_length(data):
+    return struct.pack(">i", len(data)) + data
+
+
 DELIMITED = {
     "FIX": fix,
     "^A": lambda values: "\1".join(map(str, values)).encode(),
     "JSON after a prefix": lambda values: struct.pack(">bi", 0, 7) + as_json(values),
     "JSON after invalid UTF-8": lambda values: struct.pack(">bi", 0, 100_001) + as_json(values),
+    "JSON after its length": lambda values: with_length(
+        as_json([*values, "a remark that makes the length no ASCII byte"])
+    ),
     "Protobuf with strings": lambda values: FORMATS["protobuf"](list(map(str, values))),
 }
 ENCODERS = DELIMITED | {name: FORMATS[name] for name in ("protobuf", "avro", "struct")}
@@ -47,11 +54,14 @@ def own(twin, orders):
     return [order for order in orders if order["customer"] == twin.order["customer"]]
 
 
-FORGOTTEN = {
-    "count": lambda twin: len(own(twin, twin.remembered)),
-    "total": lambda twin: cents(own(twin, twin.remembered)),
-    "word": lambda twin: "none" if twin.start else "gold",
-}
+def forgotten_total(twin):
+    return cents(own(twin, twin.remembered))
+
+
+def sequence_number(twin):
+    return len(own(twin, twin.remembered))
+
+
 HARMLESS = {
     "stored total": lambda twin: cents(own(twin, twin.handled)),
     "attempts": lambda twin: twin.retries + 1,
@@ -72,30 +82,39 @@ class Between(Twin):
         return Message(self._encode(extra), self.order["customer"].encode() if self._has_key else None)
 
 
-@pytest.mark.quick_sample(one_in=3)
 @pytest.mark.parametrize("name", ENCODERS)
-@pytest.mark.parametrize("field", ["count", "total"])
-def test_a_forgotten_number_between_a_uuid_and_a_time_is_wrong(name, field):
-    assert Between(name, FORGOTTEN[field]).failures(*RESTART) == {"wrong"}
+def test_a_forgotten_total_between_a_uuid_and_a_time_is_wrong(name):
+    assert Between(name, forgotten_total).failures(*RESTART) == {"wrong"}
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("name", [*DELIMITED, "protobuf"])
-def test_a_forgotten_word_between_a_uuid_and_a_time_is_wrong(name):
-    assert Between(name, FORGOTTEN["word"]).failures(*RESTART) == {"wrong"}
+@pytest.mark.parametrize("name", ["FIX", "protobuf"])
+@pytest.mark.parametrize("convert", [lambda n: n / 100, lambda n: 100_000 - n], ids=["double", "opening balance"])
+def test_a_total_need_not_be_the_sum_of_an_input_field(name, convert):
+    assert Between(name, lambda twin: convert(forgotten_total(twin))).failures(*REDELIVERY) == {"wrong"}
+
+
+def test_a_forgotten_total_between_random_bytes_is_wrong():
+    def noise(twin):
+        return twin.chance.randbytes(16)
+
+    assert Between("protobuf", forgotten_total, first=noise, last=noise).failures(*RESTART) == {"wrong"}
+
+
+@pytest.mark.parametrize(("name", "values"), [("FIX", "4606, not 2753"), ("protobuf", "0xfe23, not 0xc115")])
+def test_a_finding_shows_the_total(name, values):
+    finding = next(o for o in Between(name, forgotten_total).outcomes(*RESTART) if o.result == "wrong")
+    assert finding.effects[0].startswith(f"a total in value should be {values}, in out: key ben")
+
+
+def test_an_ignored_value_is_not_searched():
+    assert not Between("FIX", forgotten_total, ignored_fields=["value"]).failures(*RESTART)
 
 
 @pytest.mark.quick_sample(one_in=5)
 @pytest.mark.parametrize("name", DELIMITED)
 def test_a_wrong_total_between_short_varying_words_needs_neither_a_key_nor_a_long_id(name):
     orders = [order | {"id": str(number)} for number, order in enumerate(ORDERS, 1)]
-    twin = Between(name, FORGOTTEN["total"], first=duration, last=duration, has_key=False, orders=orders)
-    assert twin.failures(*RESTART) == {"wrong"}
-
-
-@pytest.mark.parametrize("name", ["FIX", "^A"])
-def test_a_field_that_a_restart_empties_is_wrong(name):
-    twin = Between(name, lambda twin: "" if twin.start else "gold", first=duration, last=duration)
+    twin = Between(name, forgotten_total, first=duration, last=duration, has_key=False, orders=orders)
     assert twin.failures(*RESTART) == {"wrong"}
 
 
@@ -136,17 +155,38 @@ def test_a_varying_byte_may_become_a_separator():
     assert not Between("struct", letter, first=lambda _: 1, last=lambda _: "\0gold").failures(*RESTART)
 
 
-@pytest.mark.parametrize(("length", "is_compared"), [(7, False), (8, True)])
-def test_only_long_words_end_the_hidden_span(length, is_compared):
-    def message(letter, total):
-        return letter * length + b"\1\1\1\1" + total + b"\1\1\1\1" + letter * length
+@pytest.mark.parametrize(
+    ("name", "middle"),
+    [
+        pytest.param("protobuf", lambda t: ord("9") + t.start, id="epoch that reads as a digit"),
+        pytest.param("protobuf", lambda t: ord("A") + t.start, id="epoch that reads as a letter"),
+        pytest.param("struct", lambda t: t.chance.randrange(400) if t.start else 0, id="duration with a new range"),
+        pytest.param("JSON after its length", lambda t: 100 if t.start else 0, id="length that grows"),
+        pytest.param("protobuf", lambda t: t.chance.randrange(2, 120) if t.start else 60, id="random integer"),
+        pytest.param("protobuf", lambda t: int(sequence_number(t) > 1), id="cache hit"),
+        pytest.param("FIX", lambda t: "resumed" if t.start else "fresh", id="kind of start"),
+        pytest.param("FIX", lambda t: 10_000 * t.start + t.order["cents"], id="token of an epoch and an input"),
+    ],
+)
+def test_a_change_after_a_restart_is_no_proof(name, middle):
+    assert not Between(name, middle).failures(*RESTART)
 
-    mask = ByteMask.of([(message(b"a", b"\5"), message(b"b", b"\5"))])
-    clean, actual = message(b"a", b"\5"), message(b"c", b"\6")
-    assert mask.covers(clean, actual) != is_compared
-    assert (mask.apply(clean, MASK_MARGIN) != mask.apply(actual, MASK_MARGIN)) == is_compared
+
+@pytest.mark.parametrize("name", ["FIX", "protobuf"])
+def test_a_sequence_number_that_starts_again_gets_a_note(name):
+    outcomes = Between(name, sequence_number).outcomes(*RESTART)
+    assert {outcome.result for outcome in outcomes} == {"explained"}
+    assert any("is taken for a sequence number" in outcome.reason for outcome in outcomes)
 
 
-def test_a_long_word_outside_the_varying_bytes_is_compared():
-    mask = ByteMask.of([(b"accepted\1\1\1\1\2", b"accepted\1\1\1\1\3")])
-    assert mask.apply(b"rejected\1\1\1\1\4", MASK_MARGIN) == b"rejected\1\0\0\0\0"
+def test_a_sequence_number_that_another_field_shifts_is_no_total():
+    def padded(twin):
+        return f"{sequence_number(twin)}" + " " * (twin.order["id"] == "o-103")
+
+    orders = [order | {"customer": "ana" if number % 2 else "ben"} for number, order in enumerate(ORDERS)]
+    assert not Between("^A", padded, orders=orders).failures(*RESTART)
+
+
+def test_long_data_is_read_only_near_its_ends():
+    positions = {slot.position for slot in slots(bytes(3 * MAX_DEPTH))}
+    assert positions == set(range(-MAX_DEPTH, MAX_DEPTH))
