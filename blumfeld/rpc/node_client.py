@@ -227,7 +227,11 @@ class NodeClient:
         self._backoff.reset()
         return connection
 
-    async def _establish(self) -> ClientConnection:
+    async def _establish(self, login_deadline: float | None = None) -> ClientConnection:
+        """Connect and log in. With a login timeout, a login that stalls is repeated once, until `login_deadline`.
+
+        The connection may be dead, and waiting on it for the whole login timeout would leave no time for a retry.
+        """
         timeout_s = self._connect_timeout_ms / 1000
         name = f"{self.host}:{self.port}"
         now = self._env.clock.monotonic
@@ -260,14 +264,21 @@ class NodeClient:
             raise Unreachable(f"{name}: {error}") from error
         if self._login_timeout_ms is not None:
             deadline += now() - opened_at  # only silence counts, and the handshakes of TCP and TLS were answered
+        retry_until: float | None = None
         try:
             await connection.negotiate(max(deadline - now(), 0.001))
-            if self._login_timeout_ms is not None:
-                deadline = max(deadline, opened_at + self._login_timeout_ms / 1000)
+            if login_deadline is not None:
+                deadline = login_deadline
+            elif self._login_timeout_ms is not None:
+                retry_until = opened_at + self._login_timeout_ms / 1000
+                deadline = max(deadline, min(now() + timeout_s, retry_until))
             await self._authenticate(connection, access.login, deadline)
+            retry_until = None
             await self._prepare(connection)
         except BaseException as error:
             connection.close()
+            if isinstance(error, TimedOut) and retry_until is not None and now() < retry_until:
+                return await self._establish(retry_until)
             if access.tls is not None:
                 # TLS 1.3 reports a rejected client certificate after the handshake
                 self._raise_if_tls_error(name, error.__cause__)

@@ -113,13 +113,25 @@ LIMITS = [
 @pytest.mark.parametrize("case", ["slow login", "endless login", "silent", "late first response"])
 def test_the_limit_is_longer_once_the_broker_has_responded(broker, arguments, silence_s, login_s, case):
     broker.delay_s, broker.login_s, failure_s = {
-        "slow login": (0, login_s - 1, None),
+        "slow login": (0, max(silence_s, login_s - silence_s) - 1, None),
         "endless login": (0, NEVER_S, login_s),
         "silent": (NEVER_S, 0, silence_s),
         "late first response": (silence_s + 1, 0, silence_s),
     }[case]
     client = ClusterClient(broker.env, f"{HOST}:{PORT}", access=ACCESS, **arguments)
     assert broker.failure_s(client.metadata([])) == failure_s
+
+
+def test_a_login_that_stalls_once_is_repeated_on_a_new_connection(broker):
+    authenticate = broker.handlers[ApiKey.SASL_AUTHENTICATE]
+
+    def ignore_once(request):
+        broker.handlers[ApiKey.SASL_AUTHENTICATE] = authenticate
+
+    broker.handlers[ApiKey.SASL_AUTHENTICATE] = ignore_once
+    client = ClusterClient(broker.env, f"{HOST}:{PORT}", access=ACCESS, timeout_s=10, login_timeout_ms=LOGIN_TIMEOUT_MS)
+    assert broker.failure_s(client.retry(client.metadata)) is None
+    assert round(broker.universe.elapsed_s) == 5
 
 
 def test_a_link_between_nodes_keeps_its_limit(broker):
