@@ -4,7 +4,7 @@ The mask hides everything between two varying fields, such as the time and the c
 there proves nothing, because it can be an epoch, a duration, or a field that another one has shifted. Arithmetic does:
 
 1. `_changed_slots`: A word or a byte is equal in all clean runs, depends on the input, and differs after a restart.
-2. `_values_after_resets`: Each input adds as much to that number in the restart run as in a clean run, but after a
+2. `_inputs_after_resets`: Each input adds as much to that number in the restart run as in a clean run, but after a
    restart it adds to the opening value. Example: the totals of `ana` are 11, 24, 15 instead of 11, 24, 39.
 
 Such a total is `wrong`. A number that always starts again with the same value gets only a note, because a correct
@@ -41,11 +41,11 @@ _Groups = Sequence[Sequence[int]]
 
 
 class _Reset(NamedTuple):
-    """Two successive values of a total, and the value to which the second input has added its amount."""
+    """A total before an input, and the value to which that input has added its amount instead."""
 
     before: Decimal
     opening: Decimal
-    after: Decimal
+    input: int
 
 
 class MaskedTotals:
@@ -72,15 +72,16 @@ class MaskedTotals:
             return []
         groupings, notes = _groupings(restart, sorted(self._after_restarts)), []
         reason = f"a count in {place_name(place)} starts again after a restart, and is taken for a sequence number"
-        for reader in (reader for slot in self._changed_slots(restart, self._suspects) for reader in slot.readers()):
-            clean, actual = _numbers(reader, self._without_restarts), _numbers(reader, self._after_restarts)
-            for groups in groupings if clean and actual else ():
-                values = _values_after_resets(clean, actual, groups)
-                if not _are_equal(values):
-                    return list(self._findings(reader, part))
-                if values:
+        for slot in self._changed_slots(restart, self._suspects):
+            for reader in slot.readers():
+                clean, actual = _numbers(reader, self._without_restarts), _numbers(reader, self._after_restarts)
+                fits = (_inputs_after_resets(clean, actual, groups) for groups in groupings if clean and actual)
+                if inputs := next(filter(None, fits), None):
+                    # A wide reading can include the field beside a count, so the slot itself must differ too.
+                    contents = {slot.content(self._after_restarts[index]) for index in inputs}
+                    if len(contents) > 1 and not _are_equal([actual[index] for index in inputs]):
+                        return list(self._findings(reader, part))
                     notes = [Outcome("explained", reason, place)]
-                    break
         return notes
 
     @cached_property
@@ -154,11 +155,11 @@ def _groupings(run: RunRecord, inputs: Sequence[int]) -> list[_Groups]:
     return [list(found.values()) for found in groups.values() if sum(map(len, found.values())) == len(inputs)]
 
 
-def _values_after_resets(clean: _Numbers, actual: _Numbers, groups: _Groups) -> list[Decimal]:
-    """Return the first value after each reset, or nothing unless resets to one opening value explain all numbers."""
+def _inputs_after_resets(clean: _Numbers, actual: _Numbers, groups: _Groups) -> list[int]:
+    """Return the first input after each reset, or nothing unless resets to one opening value explain all numbers."""
     resets = list[_Reset]()
     for group in groups:
-        steps = (_Reset(actual[a], actual[b] - (clean[b] - clean[a]), actual[b]) for a, b in pairwise(group))
+        steps = (_Reset(actual[a], actual[b] - (clean[b] - clean[a]), b) for a, b in pairwise(group))
         found = [step for step in steps if not _are_equal([step.before, step.opening])]
         if clean[group[0]] != actual[group[0]] or len(found) > len(RESTART_SHARES):
             return []
@@ -168,7 +169,7 @@ def _values_after_resets(clean: _Numbers, actual: _Numbers, groups: _Groups) -> 
         is_proven = len(resets) >= MIN_RESETS
     else:
         is_proven = _are_equal(openings) and len({reset.before for reset in resets}) > MIN_RESETS
-    return [reset.after for reset in resets] if is_proven else []
+    return [reset.input for reset in resets] if is_proven else []
 
 
 def _are_equal(numbers: Sequence[Decimal]) -> bool:

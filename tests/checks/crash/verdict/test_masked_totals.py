@@ -190,3 +190,10 @@ def test_a_sequence_number_that_another_field_shifts_is_no_total():
 def test_long_data_is_read_only_near_its_ends():
     positions = {slot.position for slot in slots(bytes(3 * MAX_DEPTH))}
     assert positions == set(range(-MAX_DEPTH, MAX_DEPTH))
+
+
+def test_a_sequence_number_and_the_byte_after_it_are_no_total():
+    def with_flag(twin):
+        return bytes([sequence_number(twin), twin.order["id"] == "o-110"])
+
+    assert not Between("protobuf", with_flag).failures(*RESTART)
