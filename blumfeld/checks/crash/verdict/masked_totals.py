@@ -8,7 +8,8 @@ there proves nothing, because it can be an epoch, a duration, or a field that an
    restart it adds to the opening value. Example: the totals of `ana` are 11, 24, 15 instead of 11, 24, 39.
 
 Such a total is `wrong`. A number that always starts again with the same value gets only a note, because a correct
-service can do that with a sequence number. Example: 1, 2, 1 instead of 1, 2, 3.
+service can do that with a sequence number. Example: 1, 2, 1 instead of 1, 2, 3. If both readings fit a slot, the
+note applies.
 
 Invariant: a finding needs one reading that explains the number in the effects of all inputs of both runs.
 """
@@ -48,6 +49,13 @@ class _Reset(NamedTuple):
     input: int
 
 
+class _Fit(NamedTuple):
+    """A reading that resets explain. A count starts again with the same value each time."""
+
+    reader: Reader
+    is_count: bool
+
+
 class MaskedTotals:
     """The search in one binary part of a stream, for a run with a new process. `read` returns the part's bytes."""
 
@@ -73,16 +81,19 @@ class MaskedTotals:
         groupings, notes = _groupings(restart, sorted(self._after_restarts)), []
         reason = f"a count in {place_name(place)} starts again after a restart, and is taken for a sequence number"
         for slot in self._changed_slots(restart, self._suspects):
-            for reader in slot.readers():
-                clean, actual = _numbers(reader, self._without_restarts), _numbers(reader, self._after_restarts)
-                fits = (_inputs_after_resets(clean, actual, groups) for groups in groupings if clean and actual)
-                if inputs := next(filter(None, fits), None):
-                    # A wide reading can include the field beside a count, so the slot itself must differ too.
-                    contents = {slot.content(self._after_restarts[index]) for index in inputs}
-                    if len(contents) > 1 and not _are_equal([actual[index] for index in inputs]):
-                        return list(self._findings(reader, part))
-                    notes = [Outcome("explained", reason, place)]
+            fits = list(self._fits(slot, groupings))
+            if any(fit.is_count for fit in fits):
+                notes = [Outcome("explained", reason, place)]
+            elif fits:
+                return list(self._findings(fits[0].reader, part))
         return notes
+
+    def _fits(self, slot: Slot, groupings: Sequence[_Groups]) -> Iterator[_Fit]:
+        for reader in slot.readers():
+            clean, actual = _numbers(reader, self._without_restarts), _numbers(reader, self._after_restarts)
+            for groups in groupings if clean and actual else ():
+                if inputs := _inputs_after_resets(clean, actual, groups):
+                    yield _Fit(reader, is_count=_are_equal([actual[index] for index in inputs]))
 
     @cached_property
     def _without_restarts(self) -> dict[int, bytes]:

@@ -197,3 +197,11 @@ def test_a_sequence_number_and_the_byte_after_it_are_no_total():
         return bytes([sequence_number(twin), twin.order["id"] == "o-110"])
 
     assert not Between("protobuf", with_flag).failures(*RESTART)
+
+
+def test_the_sequence_numbers_of_a_partition_are_no_totals_of_its_keys():
+    def position(twin):  # as zigzag, 1, 2, 3, 4 read as -1, -2 for one key and as 1, 2 for the other
+        return sum(order["cents"] % 2 == twin.order["cents"] % 2 for order in twin.remembered)
+
+    orders = [ORDERS[n % 4] | {"id": f"o-{101 + n}", "cents": 1000 + n} for n in range(16)]
+    assert not Between("protobuf", position, orders=orders).failures(range(5), range(5, 16))
