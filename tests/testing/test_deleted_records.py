@@ -8,7 +8,7 @@ import pytest
 from blumfeld.client.consumer.consumer import Consumer
 from blumfeld.client.errors import NoBroker
 from blumfeld.testing import failure_report
-from blumfeld.testing.connection import HINT_TIMEOUT_S
+from blumfeld.testing.connection import HINT_TIMEOUT_S, Connection
 from blumfeld.testing.helpers.matching.decoding import RecordFormatter
 from blumfeld.testing.isolation import MODES, RECORDS, TOPICS
 from tests.testing.isolation.simulated_suite import simulated_suite
@@ -102,3 +102,12 @@ def test_an_outage_neither_replaces_a_failure_nor_delays_it_for_long(suite, monk
         with pytest.raises(AssertionError, match="found no commit"):
             kafka.assert_committed("shop", "orders", 1, timeout=0)
         assert suite.now_ms() - began_ms < 2 * HINT_TIMEOUT_S * 1000
+
+
+@pytest.mark.parametrize("values", [(), ("cake",)], ids=["empty", "other record"])
+def test_a_failure_looks_for_a_deletion_only_if_it_has_read_no_record(suite, monkeypatch, values):
+    monkeypatch.setattr(Connection, "deletion_hint", lambda *_: HINT)
+    with suite.test() as kafka:
+        for value in values:
+            kafka.produce("orders", value)
+        assert (HINT in failure_of(kafka)) == (not values)

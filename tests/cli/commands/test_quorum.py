@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import click
 import pytest
@@ -202,3 +203,22 @@ def test_a_combined_node_is_added_only_with_its_controller_listener():
             cluster.change(add=(node, cluster.nodes[node].host.address, PORT))
         cluster.change(add=(node, *cluster.controller_address(node)))
         assert cluster.voters() == [1, 2, 3]
+
+
+@pytest.mark.parametrize(
+    ("node", "roles", "is_refused"),
+    [
+        (1, "broker", True),
+        (2, "broker", True),
+        (2, "broker,controller", False),
+        (2, "BROKER,CONTROLLER", False),
+        pytest.param(2, None, False, id="unknown roles"),
+        pytest.param(3, "broker", False, id="not a broker"),
+    ],
+)
+async def test_only_a_broker_that_reports_no_controller_role_is_refused(monkeypatch, node, roles, is_refused):
+    metadata = SimpleNamespace(brokers=[SimpleNamespace(node_id=1), SimpleNamespace(node_id=2)])
+    configs = [SimpleNamespace(name="node.id", value=str(node)), SimpleNamespace(name="process.roles", value=roles)]
+    monkeypatch.setattr(Configs, "describe", AsyncMock(return_value=configs))
+    with pytest.raises(click.ClickException, match="cannot be a voter") if is_refused else nullcontext():
+        await quorum._check_role(Mock(metadata=AsyncMock(return_value=metadata)), node)

@@ -6,6 +6,7 @@ import gc
 import subprocess
 import sys
 import weakref
+from types import SimpleNamespace
 
 import click
 import pytest
@@ -105,3 +106,17 @@ def test_only_the_process_of_the_command_skips_the_collection_at_exit(monkeypatc
     monkeypatch.setattr(gc, "freeze", lambda: calls.append("freeze"))
     collector._freeze_own_process()
     assert bool(calls) == is_frozen
+
+
+@pytest.mark.parametrize("commands", [1, 3])
+def test_any_number_of_commands_leaves_one_exit_handler(monkeypatch, commands):
+    handlers = []
+
+    def unregister(handler):
+        handlers[:] = [other for other in handlers if other != handler]
+
+    monkeypatch.setattr(collector, "atexit", SimpleNamespace(register=handlers.append, unregister=unregister))
+    for _ in range(commands):
+        with collecting_rarely():
+            pass
+    assert handlers == [collector._freeze_own_process]

@@ -79,3 +79,27 @@ def test_any_table_fits_and_keeps_its_numbers_and_heading_words(printed, seed):
     assert set(" ".join(titles).split()) <= set(text.split())
     cells = " ".join(str(cell) for row in rows for cell in row)
     assert sorted(re.findall(r"[0-9.]+", text)) == sorted(re.findall(r"[0-9.]+", cells))
+
+
+@pytest.mark.parametrize(
+    ("width", "first_line"),
+    [
+        (24, "end offset       records"),
+        (23, "   end"),
+    ],
+)
+def test_a_heading_wraps_only_if_the_table_is_too_wide(printed, width, first_line):
+    assert printed([(1, 10**10)], ("end offset", "records"), width)[0] == first_line
+
+
+@pytest.mark.parametrize(("width", "gap"), [(30, 3), (19, 3), (18, 2), (17, 1)])
+def test_the_gap_is_the_widest_that_fits(printed, width, gap):
+    assert printed([(11111111, 22222222)], ("a", "b"), width)[-1] == f"11111111{' ' * gap}22222222"
+
+
+def test_a_heading_wraps_before_the_gap_shrinks(printed):
+    assert printed([(111111, 222222)], ("end offset", "lag"), width=15)[-1] == "111111   222222"
+
+
+def test_a_line_break_in_a_cell_is_escaped(printed):
+    assert printed([("a\nb", 5)], ("key", "lag")) == ["key    lag", "─" * 10, r"a\nb     5"]

@@ -1,12 +1,15 @@
 """Tests that `blumfeld doctor` fails while a voter does not follow the active controller."""
 
+from contextlib import closing
+from itertools import chain, repeat
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from blumfeld.cli.doctor import voter_checks
+from blumfeld.cli.doctor import diagnosis, voter_checks
 from blumfeld.cli.doctor.diagnosis import Diagnosis
-from blumfeld.cli.doctor.voter_checks import NEVER, QuorumState, check_voters
+from blumfeld.cli.doctor.replication_checks import Problem
+from blumfeld.cli.doctor.voter_checks import NEVER, RECHECK_INTERVAL_S, QuorumState, check_voters
 from blumfeld.client.errors import NoController, RequestFailed
 from blumfeld.cluster.raft.core import voter_changes
 from blumfeld.env.environment import Env
@@ -14,6 +17,8 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumResponse
 from blumfeld.protocol.messages.unregister_broker import UnregisterBrokerRequest
 from blumfeld.protocol.primitives import ZERO_UUID
+from blumfeld.security.client_security import PLAINTEXT_SECURITY
+from blumfeld.testing.simulation import Universe
 from blumfeld.testing.simulation.cluster import PORT
 from tests.cli.simulated_quorum import simulated_quorum
 
@@ -71,6 +76,9 @@ def test_a_leader_that_is_being_removed_still_provides_the_time():
         pytest.param(replica(2, NOW_MS, OLD), [], "has not caught up", False, id="behind"),
         pytest.param(replica(2, NEVER), [replica(2, NOW_MS)], "has a new disk", False, id="new disk"),
         pytest.param(replica(2, OLDER), [replica(2, OLD)], "has a new disk", False, id="new disk, stopped"),
+        pytest.param(
+            replica(2, OLD), [replica(2, OLDER), replica(2, NOW_MS)], "has a new disk", False, id="third disk"
+        ),
     ],
 )
 @pytest.mark.parametrize("brokers", [{9}, {1}, {2}, {1, 2}], ids=str)
@@ -116,6 +124,21 @@ def summary(problems):
 
 def silent(node, caveat=""):
     return f"voter {node} does not follow the active controller", caveat
+
+
+@pytest.mark.parametrize(("timeout_s", "wait_s"), [(0.1, 2), (5, 5)])
+def test_voters_that_never_follow_during_the_wait_are_reported_in_order(monkeypatch, timeout_s, wait_s):
+    # Voter 2 follows only in the first response, as before an election. Voter 4 is already reported.
+    others = [replica(1, NOW_MS), replica(16, NEVER), replica(3, NEVER), replica(4, NEVER)]
+    responses = chain([response([*others, replica(2, NOW_MS)])], repeat(response([*others, replica(2, NEVER)])))
+    monkeypatch.setattr(voter_checks, "request_quorum", AsyncMock(side_effect=responses))
+    monkeypatch.setattr(voter_checks, "describe_brokers", AsyncMock(return_value={}))
+    with closing(Universe(0)) as universe:
+        env = universe.host("world").env()
+        cluster = Mock(env=env, timeout_s=timeout_s, supports=AsyncMock(), retry=lambda attempt: attempt())
+        problems = universe.run(check_voters(cluster, env.clock.monotonic(), "", reported={4}))
+        assert universe.elapsed_s == pytest.approx(wait_s, abs=2 * RECHECK_INTERVAL_S)
+    assert summary(problems) == [silent(3), silent(16)]
 
 
 @pytest.mark.parametrize(
@@ -212,3 +235,20 @@ def test_a_voter_that_replaces_itself_passes():
     with simulated_quorum(brokers=3) as cluster:
         cluster.replace_disk(cluster.followers()[0])
         assert cluster.check() == []
+
+
+@pytest.mark.parametrize("dead_brokers", [[], [2], [0, 2]], ids=str)
+async def test_the_check_of_the_voters_skips_every_broker_that_is_reported_as_dead(monkeypatch, dead_brokers):
+    problems = [
+        Problem("replication", "", ""),
+        *(Problem("dead-broker", "", "", dead_broker=node) for node in dead_brokers),
+    ]
+    monkeypatch.setattr(diagnosis, "_replication_problems", AsyncMock(return_value=problems))
+    for name in ("_quorum_problems", "_min_isr_problems", "check_clock"):
+        monkeypatch.setattr(diagnosis, name, AsyncMock(return_value=[]))
+    check = AsyncMock(side_effect=RuntimeError("skip the later checks"))
+    monkeypatch.setattr(diagnosis, "check_voters", check)
+    with pytest.raises(RuntimeError, match="skip the later checks"):
+        await Diagnosis(Env.in_memory(), None, 0, Mock())._check_cluster("127.0.0.1:1", PLAINTEXT_SECURITY, [])
+    *_, skipped = check.call_args.args
+    assert skipped == set(dead_brokers)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from itertools import product
+from itertools import permutations, product
 
 import pytest
 
@@ -230,3 +230,24 @@ def test_a_negative_index_is_said_to_be_unsupported(field, operator):
     (warning,) = Filter(f"{field}{operator}B").warnings
     assert "cannot select the last element" in warning
     assert Filter(literal_spelling(warning)).warnings == []
+
+
+@pytest.mark.parametrize(
+    ("rest", "advice"),
+    [("|not", "Write NOT before"), ("|length", "There are no functions"), ("&&.cups=1", "Join comparisons")],
+)
+def test_the_rest_of_a_word_gets_the_advice_for_its_own_construct(rest, advice):
+    assert f'with .kind="tea". {advice}' in Filter(f'.kind=="tea"{rest}').warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("text", "advised"),
+    [("$.kind:te", ".kind:te"), ("@.kind:te", ".kind:te"), (".kind:'te'", '.kind:"te"'), ("key:'te'", 'key:"te"')],
+)
+def test_a_colon_is_an_operator_after_any_marked_field(text, advised):
+    assert [*map(replacement, Filter(text).warnings)] == [advised]
+
+
+def test_each_of_several_constructs_gets_the_warning_that_it_gets_alone():
+    for first, second in permutations(("memo IS NULL", "cups BETWEEN 1 AND 5", ".sizes[0]=1"), 2):
+        assert Filter(f"{first} OR {second}").warnings == Filter(first).warnings + Filter(second).warnings

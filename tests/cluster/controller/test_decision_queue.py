@@ -3,11 +3,13 @@
 import asyncio
 from concurrent.futures import Future
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
 
 from blumfeld.cluster.controller.context import ControllerContext
 from blumfeld.cluster.controller.decision import Decision
+from blumfeld.cluster.controller.decision_queue import DecisionQueue, Operation
 from blumfeld.cluster.controller.precompute import EXPENSIVE_PARTITION_COUNT
 from blumfeld.cluster.controller.quorum_controller import MAX_HEARTBEAT_WAIT_S
 from blumfeld.cluster.raft.listener import CommittedBatch
@@ -310,3 +312,68 @@ async def test_timeout_of_a_write_covers_only_its_commit(harness):
     assert not write.done()
     await harness.finish_thread()
     assert await write is None
+
+
+@pytest.mark.parametrize("is_busy", [False, True])
+async def test_closed_heartbeat_connection_is_recorded_between_decisions(harness, monkeypatch, is_busy):
+    probe, sessions = harness.controller._liveness_probe, harness.controller._term.sessions
+    monkeypatch.setattr(probe, "probe", lambda broker_id: None)
+    probe.on_heartbeat(2, connection_id=5, client_host="")
+    if is_busy:
+        harness.create_large("a")
+        harness.create_large("b")
+    harness.controller.connection_lost(5)
+    if is_busy:
+        assert sessions.is_connected(2), "the sessions must not change while the thread reads them"
+        await harness.finish_thread()
+    assert not sessions.is_connected(2)
+    assert sessions.is_connected(1)
+
+
+@pytest.mark.parametrize(
+    ("arrivals", "may_start_large", "started"),
+    [
+        ("small heartbeat", False, "small heartbeat"),
+        ("small heartbeat", True, "small heartbeat"),
+        ("large small heartbeat", False, "heartbeat"),
+        ("large small heartbeat", True, "heartbeat large"),
+        ("small large heartbeat", True, "small heartbeat large"),
+        ("registration heartbeat small", False, "heartbeat registration"),
+        ("large registration", False, ""),
+        ("large fencing heartbeat", False, "fencing"),
+    ],
+)
+def test_only_a_large_operation_is_delayed_or_overtaken(arrivals, may_start_large, started):
+    queue, order = DecisionQueue(lambda: may_start_large), []
+
+    def submit(name):
+        is_large = name in ("large", "registration", "fencing")
+        start, misplace = partial(order.append, name), partial(pytest.fail, f"{name} ran in the wrong thread")
+        operation = Operation(
+            run=misplace if is_large else start,
+            start_thread=start if is_large else misplace,
+            concerns_session=name in ("heartbeat", "fencing"),
+            is_large=lambda: is_large,
+            is_registration=name == "registration",
+        )
+        queue.submit(operation)
+
+    submit("registration")  # It keeps the thread busy while the others arrive.
+    order.clear()
+    for name in arrivals.split():
+        submit(name)
+    assert order == []
+    queue.resume()
+    assert order == started.split()
+
+
+@pytest.mark.parametrize("is_large", [False, True])
+@pytest.mark.parametrize("asks", [False, True])
+async def test_partitions_are_reconciled_after_a_write_that_asks_for_it(harness, monkeypatch, asks, is_large):
+    reconcile = Mock(return_value=Decision([], False))
+    monkeypatch.setattr("blumfeld.cluster.controller.periodic.reconcile_partitions", reconcile)
+    harness.controller.write(lambda _: Decision([NoOpRecord()], asks), size=lambda _: LARGE * is_large)
+    if is_large:
+        await harness.finish_thread()
+    harness.pass_time(0)
+    assert reconcile.called == asks

@@ -12,7 +12,7 @@ from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.directories import checkpoint
 from blumfeld.storage.errors import IncompleteLog, NoRoomForCopy
-from blumfeld.storage.log import extent, leader_epoch_cache
+from blumfeld.storage.log import extent, leader_epoch_cache, recovery
 from blumfeld.storage.log.extent import Extent
 from blumfeld.storage.log.leader_epoch_cache import MalformedCheckpoint
 from blumfeld.storage.segment.scan import scan_checked
@@ -364,3 +364,25 @@ def test_roll_waits_for_the_record_only_after_a_truncation_into_sealed_segments(
     assert log.extent.sealed_to == 9
     log.truncate_to(end_offset)
     assert extent.is_due_before_roll(log) == is_due
+
+
+@pytest.mark.parametrize(
+    ("recovery_point", "sealed_to", "first_scanned"),
+    [(6, 3, 3), (6, 6, 6), (6, 9, 6), (7, 6, 6), pytest.param(6, None, 6, id="no record")],
+)
+def test_segment_that_ends_at_the_recovery_point_is_scanned_only_if_it_is_not_sealed(
+    harness, monkeypatch, recovery_point, sealed_to, first_scanned
+):
+    directory = Path(four_segments(harness).directory)
+    harness.restart()
+    if sealed_to is None:
+        (directory / extent.FILE_NAME).unlink()
+    else:
+        (directory / extent.FILE_NAME).write_bytes(extent.encode(Extent(0, sealed_to, 0, ())))
+    (directory.parent / "recovery-point-offset-checkpoint").write_text(f"0\n1\nt 0 {recovery_point}\n")
+    recover = Mock(wraps=recovery._recover)
+    monkeypatch.setattr(recovery, "_recover", recover)
+    harness.kill()
+    log, first, *_ = recover.call_args.args
+    assert log.segments[first].base_offset == first_scanned
+    assert log.log_end_offset == 12
