@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import suppress
+from unittest.mock import AsyncMock
 
 import pytest
 from click.testing import CliRunner
@@ -259,3 +260,21 @@ def test_the_test_kit_has_its_limits(limits, arguments, login_ms):
     with Kafka(f"{HOST}:1", **arguments) as kafka, pytest.raises(NoBroker):
         kafka.topics()
     assert limits == {(5_000, login_ms)}
+
+
+@pytest.mark.parametrize(
+    ("error", "is_slow"), [(TimedOut(), True), (SLOW_TLS, True), (Closed(), False), (LoginFailed("denied"), False)]
+)
+def test_doctor_suspects_a_slow_link_only_after_a_timeout(broker, monkeypatch, error, is_slow):
+    monkeypatch.setattr(NodeClient, "_connect", AsyncMock(side_effect=error))
+    findings = []
+    doctor = Diagnosis(broker.env, ACCESS, 3.0, findings.append)
+    broker.universe.run(doctor._check_authentication(HOST, PORT, "SASL_PLAINTEXT"))
+    (login,) = findings
+    assert login.found.startswith("does not complete the login" if is_slow else "rejects the client")
+    assert ("--timeout" in login.cure) == is_slow
+
+    node = MetadataResponse.Broker(node_id=1, host=HOST, port=PORT)
+    advertised = broker.universe.run(doctor._check_broker(broker=node, bootstrap_address="other:1", access=ACCESS))
+    assert "the connection failed" in advertised.found
+    assert ("--timeout" in advertised.cure) == is_slow

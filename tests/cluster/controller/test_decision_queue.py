@@ -377,3 +377,15 @@ async def test_partitions_are_reconciled_after_a_write_that_asks_for_it(harness,
         await harness.finish_thread()
     harness.pass_time(0)
     assert reconcile.called == asks
+
+
+@pytest.mark.parametrize(("since_s", "waits"), [(None, False), (0.9, True), (1.1, False)])
+async def test_due_task_precedes_a_large_request_for_as_long_as_the_previous_one_took(harness, since_s, waits):
+    if since_s is not None:
+        harness.create_large("a")
+        harness.pass_time(1)
+        await harness.finish_thread()
+        harness.pass_time(since_s)
+    harness.controller.write(lambda _: Decision([NoOpRecord()], True), size=lambda _: 0)  # Reconciliation is now due.
+    harness.create_large("b")
+    assert (not harness.work) == waits

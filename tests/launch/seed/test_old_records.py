@@ -124,3 +124,9 @@ def test_under_pytest_the_warning_is_in_the_summary_even_if_warnings_are_errors(
     said = run(tmp_path, "-W", "error", "-p", "no:asyncio", test_suite=text)
     assert said.count("older than the retention of menu") == 1
     assert said.count("older than the retention of prices") == 1
+
+
+def test_every_new_topic_is_checked_and_a_long_list_of_them_is_shortened(kit, monkeypatch):
+    monkeypatch.setattr(Configs, "describe_many", AsyncMock(return_value={}))
+    [warning] = warnings_of(kit, dict.fromkeys("abcdefgh", OLD))
+    assert "The same applies to records of b, c, d, e, f and 2 more." in warning
