@@ -10,9 +10,10 @@ Invariants:
 - There is no timer per broker or partition.
 - A pause of the controller's process does not expire broker sessions: if `due_tasks` is called late, it extends every
   session by the delay.
-- No task runs during a large decision. A session that ends meanwhile lasts a quarter of a session timeout (at most 3 s)
-  beyond the decision, because the broker's heartbeat may be waiting behind another request on its connection.
+- No task runs during a large decision. A session that ends meanwhile is extended by the decision's duration, up to a
+  quarter of a session timeout or 3 s beyond it, because the broker's heartbeat may be waiting behind another request.
 - The next large request waits for each session that ends by then. A dead broker is therefore fenced between two.
+- Every large request waits for the fencing of a broker that refuses connections.
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ from blumfeld.cluster.controller.api.elections import (
 )
 from blumfeld.cluster.controller.decision import ControllerState, Decision
 from blumfeld.cluster.controller.expansion import Expansion
+from blumfeld.cluster.controller.heartbeat_manager import UNREACHABLE_TIMEOUT_S
 from blumfeld.protocol.messages.metadata_log import NoOpRecord
 
 if TYPE_CHECKING:
@@ -51,7 +53,7 @@ GRACE_S: Final = 0.25
 It lets the controller read the heartbeats that arrived during the pause.
 """
 LAST_CHANCE_SHARE: Final = 0.25
-"""The share of the session timeout that every broker has left after a large decision."""
+"""The largest share of the session timeout that an extended session has left after a large decision."""
 MAX_LAST_CHANCE_S: Final = 3.0
 """The limit of that time. Requests can wait for as long, and must not time out because sessions are long."""
 
@@ -104,7 +106,7 @@ class PeriodicTasks:
     def allows_large_decision(self, image: MetadataImage, now: float) -> bool:
         """Return whether a large decision may start. If not, ask again after the next heartbeat or task."""
         session = self._sessions.next_deadline()
-        if session is not None and session <= max(now, self._last_chance_until):
+        if session is not None and session <= max(now + UNREACHABLE_TIMEOUT_S, self._last_chance_until):
             return False
         deadline = self.next_deadline(image)
         has_work = self._needs_reconciliation(image) or (deadline is not None and deadline <= now)

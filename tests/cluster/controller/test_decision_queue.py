@@ -238,6 +238,15 @@ async def test_large_request_waits_for_the_fencing_of_a_broker_whose_session_has
     assert harness.work
 
 
+async def test_large_request_waits_for_the_fencing_of_a_broker_that_refuses_connections(harness):
+    harness.controller.broker_unreachable(2)
+    harness.create_large("a")
+    assert not harness.work
+    harness.pass_time(0.2)
+    assert harness.is_fenced(2)
+    assert harness.work
+
+
 @pytest.mark.parametrize("session_s", [300])
 @pytest.mark.parametrize(("left_s", "waits"), [(2.9, True), (3.1, False)])
 async def test_long_session_timeout_delays_a_request_by_three_seconds_at_most(harness, session_s, left_s, waits):
