@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 CHECK: Final = "voter"
 MIN_WAIT_S: Final = 2.0
 """The default fetch timeout. With a shorter `--timeout`, a healthy voter could be between two fetches."""
+MAX_FETCH_WAIT_MS: Final = 500
+"""How long a leader holds a fetch. Apache Kafka renews the fetch's timestamp if an append ends that wait."""
 RECHECK_INTERVAL_S: Final = 0.1
 NEVER: Final = -1
 
@@ -57,19 +59,24 @@ class QuorumState:
     def _is_recent(self, timestamp_ms: int) -> bool:
         return timestamp_ms != NEVER and timestamp_ms >= self._start_ms
 
+    def _has_fetched(self, replica: _Replica) -> bool:
+        """Return whether a replica has sent a fetch since the checks began."""
+        timestamp_ms = replica.last_fetch_timestamp
+        return timestamp_ms != NEVER and timestamp_ms > self._start_ms + MAX_FETCH_WAIT_MS
+
     def problem_of(self, node: int, brokers: Container[int], options: str) -> Problem:
         """Explain why a voter does not follow. `brokers` has the IDs of the registered brokers, including dead ones."""
         voter, remove = self.voters[node], f"`blumfeld quorum --remove {node} {options}`"
         start = f"start node {node} with its earlier settings, or check its output if it is running"
         if self._has_new_disk(voter):
             replace = f"run {remove}, and then `blumfeld quorum --add {node}@{self._address_of(node)} {options}`"
-            fetches_ms = (observer.last_fetch_timestamp for observer in self._observers if observer.replica_id == node)
+            is_running = any(self._has_fetched(observer) for observer in self._observers if observer.replica_id == node)
             return Problem(
                 CHECK,
                 f"node {node} has a new disk, so it is only an observer, and the quorum still counts its lost voter",
-                replace if any(map(self._is_recent, fetches_ms)) else f"{start}; after that, {replace}",
+                replace if is_running else f"{start}; after that, {replace}",
             )
-        if self._is_recent(voter.last_fetch_timestamp):
+        if self._has_fetched(voter):
             return Problem(
                 CHECK,
                 f"voter {node} has not caught up with the active controller",

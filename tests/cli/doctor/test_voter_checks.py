@@ -73,6 +73,8 @@ def test_a_leader_that_is_being_removed_still_provides_the_time():
         pytest.param(replica(2, NEVER), [], "does not follow", True, id="stopped before the election"),
         pytest.param(replica(2, OLD), [replica(2, OLDER)], "does not follow", True, id="stopped after a replacement"),
         pytest.param(replica(2, OLD), [replica(3, NOW_MS)], "does not follow", True, id="another observer"),
+        pytest.param(replica(2, RECENT + 500, OLD), [], "does not follow", True, id="stopped during a held fetch"),
+        pytest.param(replica(2, RECENT + 501, OLD), [], "has not caught up", False, id="behind, with a new fetch"),
         pytest.param(replica(2, NOW_MS, OLD), [], "has not caught up", False, id="behind"),
         pytest.param(replica(2, NEVER), [replica(2, NOW_MS)], "has a new disk", False, id="new disk"),
         pytest.param(replica(2, OLDER), [replica(2, OLD)], "has a new disk", False, id="new disk, stopped"),
@@ -90,7 +92,7 @@ def test_only_a_silent_voter_that_may_have_been_decommissioned_is_a_warning(
     assert problem.caveat == ("warning" if may_be_decommissioned and brokers == {1} else "")
 
 
-@pytest.mark.parametrize(("fetched_ms", "first_step"), [(RECENT, "run `blumfeld quorum"), (OLD, "start node 2")])
+@pytest.mark.parametrize(("fetched_ms", "first_step"), [(NOW_MS, "run `blumfeld quorum"), (RECENT, "start node 2")])
 def test_the_fix_for_a_new_disk_first_starts_a_stopped_node(fetched_ms, first_step):
     observers = [replica(2, fetched_ms), replica(3, NOW_MS)]
     problem = state_with(replica(2, OLDER), observers).problem_of(2, {9}, "-b SERVER")
