@@ -90,10 +90,28 @@ class MaskedTotals:
 
     def _fits(self, slot: Slot, groupings: Sequence[_Groups]) -> Iterator[_Fit]:
         for reader in slot.readers():
+            if not any(self._may_fit(reader, groups) for groups in groupings):
+                continue
             clean, actual = _numbers(reader, self._without_restarts), _numbers(reader, self._after_restarts)
             for groups in groupings if clean and actual else ():
                 if inputs := _inputs_after_resets(clean, actual, groups):
                     yield _Fit(reader, is_count=_are_equal([actual[index] for index in inputs]))
+
+    def _may_fit(self, reader: Reader, groups: _Groups) -> bool:
+        """Reject most readings after a few inputs, because a shifted field changes hundreds of slots.
+
+        The gap between the two runs starts at 0 and changes only at a reset. The last inputs follow the restarts.
+        """
+        group, gaps = max(groups, key=lambda inputs: inputs[-1]), list[Decimal]()
+        for index in reversed(group):
+            clean, actual = reader(self._without_restarts[index]), reader(self._after_restarts[index])
+            if clean is None or actual is None:
+                return False
+            if not gaps or not _are_equal([gaps[-1], clean.number - actual.number]):
+                gaps.append(clean.number - actual.number)
+            if len(gaps) > len(RESTART_SHARES) + 1:
+                return False
+        return _are_equal([Decimal(0), gaps[-1]])
 
     @cached_property
     def _without_restarts(self) -> dict[int, bytes]:

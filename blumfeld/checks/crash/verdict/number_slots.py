@@ -19,6 +19,7 @@ MAX_DEPTH: Final = 512
 """The number of words and of bytes that are read from each end."""
 _WORD: Final = re.compile(rb"[\w.+/-]+")
 _DECIMAL: Final = re.compile(rb"-?[0-9]{1,40}(\.[0-9]{1,40})?")
+_MAX_VARINT_BYTES: Final = 10
 _VARINT: Final = re.compile(rb"[\x80-\xff]{0,9}[\x00-\x7f]")
 _FIXED_FORMATS: Final = ">d", "<d", ">i", "<i", ">H", "<H", "B"
 """The formats for `struct`. An integer of 64 bits is read by its lower half."""
@@ -67,7 +68,8 @@ class Slot(NamedTuple):
 
     def _varint(self, data: bytes, *, is_zigzag: bool) -> Reading | None:
         at = self._offset(data)
-        found = next((match[0] for match in _VARINT.finditer(data) if match.start() <= at < match.end()), None)
+        nearby = _VARINT.finditer(data, at - _MAX_VARINT_BYTES, at + _MAX_VARINT_BYTES)
+        found = next((match[0] for match in nearby if match.start() <= at < match.end()), None)
         if found is None:
             return None
         number = sum((byte & 0x7F) << 7 * place for place, byte in enumerate(found))

@@ -8,10 +8,11 @@ from datetime import UTC, datetime
 import pytest
 
 from blumfeld.checks.crash.broker import record_content
-from blumfeld.checks.crash.verdict.number_slots import MAX_DEPTH, slots
+from blumfeld.checks.crash.verdict.number_slots import MAX_DEPTH, Slot, slots
 from blumfeld.client.producing import Message
 from tests.checks.crash.verdict.models import ALL, ModelRunner, cents, new_id
 from tests.checks.crash.verdict.twins import FORMATS, ORDERS, Twin, as_json
+from tests.helpers.call_counts import count_calls
 
 RESTART, REDELIVERY = (ALL[:5], ALL[5:]), (ALL[:6], ALL[4:])
 
@@ -205,3 +206,8 @@ def test_the_sequence_numbers_of_a_partition_are_no_totals_of_its_keys():
 
     orders = [ORDERS[n % 4] | {"id": f"o-{101 + n}", "cents": 1000 + n} for n in range(16)]
     assert not Between("protobuf", position, orders=orders).failures(range(5), range(5, 16))
+
+
+def test_the_cost_of_reading_a_byte_does_not_grow_with_the_data():
+    for reader in Slot(-20, is_word=False).readers():
+        assert count_calls(reader, b"x" * 10_000) == count_calls(reader, b"x" * 100)
